@@ -37,6 +37,7 @@ var floors = map[string]place{
 	"fs/internal/procfs": {floor: 0, beside: []string{"internal/handover"}}, "internal/handover": {floor: 0, beside: []string{"fs/wakeup"}},
 	"internal/fusermount": {floor: 0}, "internal/crc32c": {floor: 0}, "internal/fair": {floor: 0},
 	"internal/limit": {floor: 1}, "server/internal/throttle": {floor: 1, beside: []string{"internal/limit"}},
+	"internal/account": {floor: 1}, "internal/alert": {floor: 1}, "internal/maintenance": {floor: 1},
 	"internal/phrase": {floor: 0}, "internal/health": {floor: 5},
 	"internal/admin":      {floor: 0, beside: []string{"fs/fid", "fs/status"}},
 	"internal/atomicfile": {floor: 0}, "internal/disks": {floor: 0, beside: []string{"internal/atomicfile"}},

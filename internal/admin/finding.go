@@ -33,14 +33,17 @@ func (s Severity) Compare(other Severity) int {
 
 // Finding is one thing that is wrong, and what to do about it. Subject and Title make a sentence.
 type Finding struct {
-	Severity Severity `json:"tone"`
-	Subject  string   `json:"subject"`
-	Title    string   `json:"title"`
-	Remedy   string   `json:"remedy"`
+	Severity Severity    `json:"tone"`
+	Kind     FindingKind `json:"kind,omitempty"`
+	Subject  string      `json:"subject"`
+	Title    string      `json:"title"`
+	Remedy   string      `json:"remedy"`
 	// Targets are those that this one cause affects.
 	Targets []Affected `json:"targets,omitempty"`
 	// Effects are the findings that follow from this one.
 	Effects []Finding `json:"effects,omitempty"`
+	// Held says that a host in maintenance explains it, so that it is no alert.
+	Held bool `json:"held,omitempty"`
 }
 
 // Affected is a target under a finding. Name and Title make a sentence.
@@ -50,8 +53,8 @@ type Affected struct {
 }
 
 // Finding makes a finding of this severity.
-func (s Severity) Finding(subject, title, remedy string) Finding {
-	return Finding{Severity: s, Subject: subject, Title: title, Remedy: remedy}
+func (s Severity) Finding(kind FindingKind, subject, title, remedy string) Finding {
+	return Finding{Severity: s, Kind: kind, Subject: subject, Title: title, Remedy: remedy}
 }
 
 // Sentence is the subject and the title, with a full stop.

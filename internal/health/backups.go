@@ -52,7 +52,7 @@ func (c *Cluster) checkBackups(r *BackupReport) []admin.Finding {
 	if r == nil {
 		return nil
 	}
-	f := admin.Hint.Finding("The metadata", "has no backup and no replica",
+	f := admin.Hint.Finding(admin.KindBackup, "The metadata", "has no backup and no replica",
 		"Without the MDT's disk no file can be found. Add two MDS with --replica, "+
 			"or start the MDS with --backup-dir DIR on another disk. For one backup now: lctl backup "+c.FSName+"-MDT0000 FILE")
 	fresh := c.Now.Sub(time.UnixMilli(r.ElsewhereMs)) < backupOld+time.Duration(r.EverySec)*time.Second
@@ -79,6 +79,6 @@ func checkFollowerBackups(followers []FollowerBackups) (found []admin.Finding) {
 }
 
 func backupFailed(byWhom string, b *Backups) admin.Finding {
-	return admin.Warning.Finding("The metadata", "could not be backed up"+byWhom+": "+phrase.Printable(b.Problem),
+	return admin.Warning.Finding(admin.KindBackup, "The metadata", "could not be backed up"+byWhom+": "+phrase.Printable(b.Problem),
 		"See that the MDS can write to "+phrase.Printable(b.Dir)+". It tries again within a minute.")
 }

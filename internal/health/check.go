@@ -70,6 +70,8 @@ type Details struct {
 	Backups         *BackupReport
 	FollowerBackups []FollowerBackups
 	Quota           []QuotaOwner
+	Certificates    []Expiry
+	Upkeep          Upkeep
 }
 
 // Report is the JSON of /api/v1/health and of lctl health --json.
@@ -96,7 +98,7 @@ func Check(c *Cluster, d *Details) Report {
 	for i := range c.Targets {
 		if name := c.Targets[i].Name; d.Deactivated[name] && !explained[name] {
 			explained[name] = true
-			h.Findings = append(h.Findings, admin.Warning.Finding(name, "is deactivated on all nodes",
+			h.Findings = append(h.Findings, admin.Warning.Finding(admin.KindTargetDeactivated, name, "is deactivated on all nodes",
 				"Requests to it fail at once. To use it again: lctl activate -P "+name))
 		}
 	}
@@ -109,6 +111,8 @@ func Check(c *Cluster, d *Details) Report {
 		c.checkBackups(d.Backups),
 		checkFollowerBackups(d.FollowerBackups),
 		c.quotaHints(d.Quota),
+		checkCertificates(d.Certificates, c.Now),
+		d.Upkeep.findings(c.Now),
 	)
 	for _, f := range further {
 		if !explained[f.Subject] && !contains(h.Findings, f) {
@@ -117,6 +121,16 @@ func Check(c *Cluster, d *Details) Report {
 	}
 
 	sortWorstFirst(h.Findings)
+	d.Upkeep.hold(h.Findings)
+	r.Health = h
+	r.Redundancy = c.Redundancy
+	r.summarize()
+	return r
+}
+
+// summarize sets the verdict and the title by the findings, which are sorted.
+func (r *Report) summarize() {
+	h := &r.Health
 	critical, warnings := countOf(h.Findings, admin.Critical), countOf(h.Findings, admin.Warning)
 	switch {
 	case critical > 0:
@@ -131,16 +145,13 @@ func Check(c *Cluster, d *Details) Report {
 	} else if n > 0 {
 		h.Title = h.Findings[0].Sentence()
 	}
-	r.Health = h
-	r.Redundancy = c.Redundancy
-	return r
 }
 
 // unreadableReports warns of processes of which nothing is known, since their reports cannot be decoded.
 func unreadableReports(processes []Process) (found []admin.Finding) {
 	for _, p := range processes {
 		if p.Unreadable != "" && !p.Stale {
-			found = append(found, admin.Warning.Finding(p.Node, "reports what this process does not understand: "+p.Unreadable,
+			found = append(found, admin.Warning.Finding(admin.KindReportUnreadable, p.Node, "reports what this process does not understand: "+p.Unreadable,
 				"Run the same version everywhere."))
 		}
 	}
@@ -186,7 +197,7 @@ func CheckTargets(c *Cluster) admin.Health {
 
 // withoutMGS is the health of a process that cannot read the view. found is about the last view that it could.
 func (c *Cluster) withoutMGS(found []admin.Finding) admin.Health {
-	cause := admin.Critical.Finding("This process", "cannot read the state of the file system: "+c.Problem,
+	cause := admin.Critical.Finding(admin.KindMGSUnreachable, "This process", "cannot read the state of the file system: "+c.Problem,
 		"Check that the management server (MGS) runs and can be reached from here. "+
 			"If the MDT has replicas, a majority must run: see lctl replica_status on one.")
 	title := "The state of the file system is not known."

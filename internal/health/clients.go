@@ -57,7 +57,7 @@ func CheckClients(clients []Client) admin.Health {
 }
 
 func checkClient(c *Client) (admin.Finding, bool) {
-	f := admin.Finding{Severity: admin.Warning, Subject: c.Node}
+	f := admin.Finding{Severity: admin.Warning, Kind: admin.KindClient, Subject: c.Node}
 	switch {
 	case c.Stale:
 		f.Title = "is a client that has not reported for " + phrase.Age(c.AgeMs)
@@ -67,10 +67,11 @@ func checkClient(c *Client) (admin.Finding, bool) {
 		f.Title = fmt.Sprintf("does not reach %s (%s)", c.Broken[0].Target, c.Broken[0].State)
 		f.Remedy = "Calls that need it wait there. Check the network between the two, and that the target runs."
 	case c.MissingObjects:
-		f.Subject = "A file"
+		f.Kind, f.Subject = admin.KindFilesDamaged, "A file"
 		f.Title = "lacks an object on its OST, and gave an error on " + c.Node
 		f.Remedy = "Start all OSTs, then run strake check --repair. Afterwards lfs find MOUNT --damaged lists all such files."
 	case c.SkewMs != nil:
+		f.Kind = admin.KindClock
 		f.Title = fmt.Sprintf("has a clock that is %s off", phrase.Age(max(*c.SkewMs, -*c.SkewMs)))
 		f.Remedy = "Times of files are its own. Let chrony or systemd-timesyncd keep its clock."
 	}
@@ -147,7 +148,7 @@ func (c *Cluster) addEvictedBy(target string, events []Eviction, found []admin.F
 		if i < 0 {
 			i = len(found)
 			title := "is a client that was evicted " + phrase.Age(max(ageMs, 0)) + " ago"
-			found = append(found, admin.Warning.Finding(client, title, evictionRemedy))
+			found = append(found, admin.Warning.Finding(admin.KindEviction, client, title, evictionRemedy))
 		}
 		found[i].Targets = append(found[i].Targets, admin.Affected{Name: target, Title: "has evicted it: " + e.Cause})
 	}

@@ -88,7 +88,7 @@ func (c *Cluster) SetCopies(r *Copies, group *membership.Status) {
 // the OST that is down says it all.
 func checkCopies(s *redundancy.Status) (found []admin.Finding) {
 	if s.LostFiles > 0 && (s.Mirrored() || len(s.Away) == 0) {
-		found = append(found, admin.Critical.Finding(fileSystem,
+		found = append(found, admin.Critical.Finding(admin.KindFilesLost, fileSystem,
 			"has "+phrase.Count(s.LostFiles, "file", "files")+" without a usable copy",
 			"Start the OSTs that are down, and the files are back. "+
 				"If their disks are gone, remove the files or restore them from a backup. "+
@@ -102,13 +102,13 @@ func checkCopies(s *redundancy.Status) (found []admin.Finding) {
 			remedy = makeRoom(s)
 		}
 		title := fmt.Sprintf("has %s for %d copies, so new files are degraded", domains, s.DefaultCopies)
-		found = append(found, admin.Warning.Finding(fileSystem, title, remedy))
+		found = append(found, admin.Warning.Finding(admin.KindFewDomains, fileSystem, title, remedy))
 	}
 	if s.DegradedFiles > 0 {
 		found = append(found, degraded(s))
 	}
 	for _, name := range s.HalfDrained {
-		found = append(found, admin.Warning.Finding(name, "is half drained: it takes no new objects, and still has some",
+		found = append(found, admin.Warning.Finding(admin.KindHalfDrained, name, "is half drained: it takes no new objects, and still has some",
 			fmt.Sprintf("Finish with lctl drain %s, or reopen it with lctl undrain %[1]s.", name)))
 	}
 	return found
@@ -141,7 +141,7 @@ func degraded(s *redundancy.Status) admin.Finding {
 		parts = append(parts, fmt.Sprintf("%d with no failure domain for another copy", s.UnplacedFiles-s.NoSpaceFiles))
 		remedy += addDomain + " "
 	}
-	return admin.Warning.Finding(fileSystem,
+	return admin.Warning.Finding(admin.KindFilesDegraded, fileSystem,
 		"has "+phrase.Count(s.DegradedFiles, "degraded file", "degraded files")+": "+strings.Join(parts, ", "),
 		remedy+"Take no other server down until then. To list them: lfs find MOUNT --degraded")
 }

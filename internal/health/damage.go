@@ -11,12 +11,12 @@ import (
 // checkIntegrity returns what reads and scrub have found in a target's database.
 func checkIntegrity(t *Target) (found []admin.Finding) {
 	if t.DamagedRanges > 0 {
-		found = append(found, admin.Critical.Finding(t.Name, "has a damaged database",
+		found = append(found, admin.Critical.Finding(admin.KindDatabaseDamaged, t.Name, "has a damaged database",
 			"It serves what it can read. "+
 				"Check its disk, then stop it and run strake check --repair --data with its data directory."))
 	}
 	if t.ScrubOverdue {
-		found = append(found, admin.Warning.Finding(t.Name, "has not completed a scrub for twice its interval",
+		found = append(found, admin.Warning.Finding(admin.KindScrubOverdue, t.Name, "has not completed a scrub for twice its interval",
 			"See lctl scrub_status on its host. If the scrub is too slow, raise osd-strake.*.scrub_busy_percent or scrub_max_mb."))
 	}
 	return found
@@ -25,13 +25,13 @@ func checkIntegrity(t *Target) (found []admin.Finding) {
 // checkDirectory finds a data directory that exists twice, or was put back to an earlier state.
 func checkDirectory(t *Target) (found []admin.Finding) {
 	if t.Duplicate != "" {
-		found = append(found, admin.Warning.Finding(t.Name, "exists twice: "+t.Duplicate+" has a copy of its data directory",
+		found = append(found, admin.Warning.Finding(admin.KindTargetDuplicate, t.Name, "exists twice: "+t.Duplicate+" has a copy of its data directory",
 			"The copy is refused and serves nothing. Stop that process, and empty its directory."))
 	}
 	if !t.RolledBack || t.State == StateOutdated {
 		return found
 	}
-	f := admin.Hint.Finding(t.Name, "was put back to an earlier state",
+	f := admin.Hint.Finding(admin.KindTargetRolledBack, t.Name, "was put back to an earlier state",
 		"Mirrored files are resynchronised from their other copies. "+
 			"Run strake check --repair for the objects of files that were removed since.")
 	if t.DamagedFiles > 0 {
@@ -62,18 +62,18 @@ func (c *Cluster) damagedFiles() (found []admin.Finding) {
 		case copies.UnrepairableFiles > 0 && t.Kind == "OST":
 			lost.Targets = append(lost.Targets, admin.Affected{Name: t.Name, Title: title})
 		default:
-			found = append(found, admin.Warning.Finding(t.Name, title,
+			found = append(found, admin.Warning.Finding(admin.KindFilesDamaged, t.Name, title,
 				restoreDamaged+"Check the disk, unless lctl restored names them as spliced."))
 		}
 		if n := copies.RepairedBlocks[t.Name]; n > 0 {
-			found = append(found, admin.Hint.Finding(t.Name,
+			found = append(found, admin.Hint.Finding(admin.KindBlocksRepaired, t.Name,
 				"had "+phrase.Count(n, "bad block", "bad blocks")+" repaired from other copies",
 				"Its disk may be failing: look at the kernel's log and at SMART, and run lctl scrub_start on its host. "+
 					"To empty it: lctl drain "+t.Name))
 		}
 	}
 	if n := copies.OrphanObjects; n > 0 { // Only a hint: a client that dies together with the MDS leaves some.
-		found = append(found, admin.Hint.Finding(fileSystem,
+		found = append(found, admin.Hint.Finding(admin.KindOrphans, fileSystem,
 			"has set aside "+phrase.Count(n, "object", "objects")+" with data that no file lists",
 			"Their files were lost in a crash or a restore. See lctl restored "+c.FSName+"-MDT0000, "+
 				"and decide with --destroy-orphans or --keep-orphans."))
@@ -93,7 +93,7 @@ func unrepairable(s *redundancy.Status) admin.Finding {
 			title += " and others"
 		}
 	}
-	return admin.Critical.Finding(fileSystem, title,
+	return admin.Critical.Finding(admin.KindFilesDamaged, fileSystem, title,
 		"If an OST with another copy is down, start it first. If an OST was put back to a snapshot, follow its finding first. "+
 			restoreDamaged+"Check the disks.")
 }

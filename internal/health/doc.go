@@ -19,8 +19,9 @@
 //	a file has no usable copy                                           copies.go
 //
 // The other files make it yellow (admin.Warning, exit status 1) at worst: requests that have waited 30 s (stalls.go),
-// silent or evicted clients (clients.go, locks.go), losses in a recovery (recovery.go), overfull caches (tables.go) and
-// failed backups (backups.go). A user at a quota limit (quota.go) is only a hint, since quota then works as it should.
+// silent or evicted clients (clients.go, locks.go), losses in a recovery (recovery.go), overfull caches (tables.go),
+// failed backups (backups.go), certificates that are not renewed (certificates.go) and alerts that do not arrive (upkeep.go).
+// A user at a quota limit (quota.go) is only a hint, since quota then works as it should.
 //
 // # Words
 //

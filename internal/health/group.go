@@ -33,10 +33,10 @@ func CheckGroup(s *membership.Status, now time.Time) (found []admin.Finding) {
 	case s.Alone():
 		return nil
 	case s.Removed:
-		return []admin.Finding{admin.Warning.Finding(replicaSubject(s.Self), "was removed from its group",
+		return []admin.Finding{admin.Warning.Finding(admin.KindReplicaDown, replicaSubject(s.Self), "was removed from its group",
 			"Restart this process without the role mds and without the MDT's directory.")}
 	case len(s.Replicas) == 0:
-		return []admin.Finding{admin.Warning.Finding(replicaSubject(s.Self), "has not heard from its group yet",
+		return []admin.Finding{admin.Warning.Finding(admin.KindReplicaDown, replicaSubject(s.Self), "has not heard from its group yet",
 			"If this lasts, check that the other replicas run and can reach its port.")}
 	case s.Outdated:
 		own := absent(s.Self, s.Absence)
@@ -52,15 +52,15 @@ func CheckGroup(s *membership.Status, now time.Time) (found []admin.Finding) {
 		}
 		return found
 	case s.Leader() == nil && !s.LastLeader.IsZero() && now.Sub(s.LastLeader) > electionTime:
-		found = append(found, admin.Critical.Finding(groupSubject,
+		found = append(found, admin.Critical.Finding(admin.KindMDTUnavailable, groupSubject,
 			"has had no leader for "+now.Sub(s.LastLeader).Round(time.Second).String(),
 			"Calls wait. Check that the replicas reach each other in both directions, and read their logs."))
 	case !s.Serving:
-		found = append(found, admin.Transient.Finding(groupSubject, "is changing its leader",
+		found = append(found, admin.Transient.Finding(admin.KindMDTUnavailable, groupSubject, "is changing its leader",
 			"Calls wait for a few seconds, and then continue."))
 	}
 	if voters, _ := s.Voters(); voters == 2 {
-		found = append(found, admin.Warning.Finding(groupSubject, "has two voters, and a group of two survives nothing",
+		found = append(found, admin.Warning.Finding(admin.KindGroupOfTwo, groupSubject, "has two voters, and a group of two survives nothing",
 			"Calls wait whenever either is down. Add a third replica: see strake token create --help."))
 	}
 	for i := range s.Replicas {
@@ -74,6 +74,18 @@ func CheckGroup(s *membership.Status, now time.Time) (found []admin.Finding) {
 		found = append(found, f)
 	}
 	return found
+}
+
+// NotServed is the finding of a process that knows that no replica serves the MDT. It has one kind and subject whatever the cause,
+// so that it is one alert until the MDT is back.
+func (r *Report) NotServed() admin.Finding {
+	f := admin.Critical.Finding(admin.KindMDTUnavailable, "The MDT", "is not served", "Run strake status on the hosts of its replicas.")
+	if len(r.Health.Findings) > 0 {
+		cause := &r.Health.Findings[0]
+		f.Title += ". " + cause.Subject + " " + cause.Title
+		f.Remedy = cause.Remedy
+	}
+	return f
 }
 
 // canCommit reports whether a majority is up with disks that take writes.
@@ -95,7 +107,7 @@ func noMajority(s *membership.Status) admin.Finding {
 		}
 	}
 	all, up := s.Voters()
-	return admin.Critical.Finding(groupSubject,
+	return admin.Critical.Finding(admin.KindMDTUnavailable, groupSubject,
 		fmt.Sprintf("has no majority: %d of %d voters up, %d needed; missing: %s", up, all, all/2+1, strings.Join(missing, ", ")),
 		"Calls wait until a majority is back. Start the missing replicas, or repair the network to them. "+
 			"Only if they are lost for good, run lctl replica_force on a survivor, which can lose the newest changes.")
@@ -103,9 +115,10 @@ func noMajority(s *membership.Status) admin.Finding {
 
 // absent is the finding about a replica whose process runs, and takes no part in the group.
 func absent(node string, a membership.Absence) admin.Finding {
-	f := admin.Finding{Severity: admin.Warning, Subject: replicaSubject(node)}
+	f := admin.Finding{Severity: admin.Warning, Kind: admin.KindReplicaDown, Subject: replicaSubject(node)}
 	switch a.Kind {
 	case membership.Duplicate:
+		f.Kind = admin.KindTargetDuplicate
 		f.Title = fmt.Sprintf("exists twice: the copy in %s at %s is refused", a.Dir, a.Address)
 		f.Remedy = "Stop that process and erase the copy. To move a replica, stop it before you copy its directory."
 	case membership.Contradicted:
@@ -128,25 +141,30 @@ func absent(node string, a membership.Absence) admin.Finding {
 
 // CheckReplica returns the worst that is wrong with a member, and false if all is well.
 func CheckReplica(r *membership.Replica) (admin.Finding, bool) {
-	f := admin.Finding{Severity: admin.Warning, Subject: replicaSubject(r.Node)}
+	f := admin.Finding{Severity: admin.Warning, Kind: admin.KindReplicaBehind, Subject: replicaSubject(r.Node)}
 	switch {
 	case r.Absence.Kind != "":
 		return absent(r.Node, r.Absence), true
 	case r.Role == membership.Down:
+		f.Kind = admin.KindReplicaDown
 		f.Title = "is down"
 		f.Remedy = "Start it, or repair the network to " + r.Address + ". " +
 			"If its disk is lost, join it again with an empty directory, --replica and a new token. " +
 			"If it is gone for good: lctl replica_remove " + r.Node
 	case r.Full:
+		f.Kind = admin.KindReplicaDisk
 		f.Title = "has a full disk"
 		f.Remedy = "Make room on that disk, or enlarge it. No file can be created unless a majority has room."
 	case r.Disk == membership.DiskHung:
+		f.Kind = admin.KindReplicaDisk
 		f.Title = "has a disk that hangs, under " + r.Dir
 		f.Remedy = sickDiskRemedy
 	case r.Disk == membership.DiskSlow:
+		f.Kind = admin.KindReplicaDisk
 		f.Title = fmt.Sprintf("has a very slow disk under %s: its last flush took %d ms", r.Dir, r.FlushMs)
 		f.Remedy = sickDiskRemedy
 	case r.SkewSeconds != 0:
+		f.Kind = admin.KindClock
 		direction := "ahead of"
 		if r.SkewSeconds < 0 {
 			direction = "behind"

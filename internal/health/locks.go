@@ -111,19 +111,19 @@ func (ns *Namespace) lastEviction(now time.Time) (admin.Finding, bool) {
 	}
 	age := phrase.Age(now.UnixMilli() - ns.LastEvictionMs)
 	if ns.OfClient {
-		return admin.Warning.Finding(ns.Name, "lost all its locks "+age+" ago: the server had evicted this client",
+		return admin.Warning.Finding(admin.KindEviction, ns.Name, "lost all its locks "+age+" ago: the server had evicted this client",
 			"Files that were open then answer EIO once; open them again. "+
 				"Look for what kept this client from answering: its log, network, load."), true
 	}
 	title := fmt.Sprintf("evicted a client %s ago, %d since it started", age, ns.Evictions)
-	return admin.Warning.Finding(ns.Name, title, evictionRemedy), true
+	return admin.Warning.Finding(admin.KindEviction, ns.Name, title, evictionRemedy), true
 }
 
 // crowdedLocks returns a finding for each resource with many waiters.
 func crowdedLocks(resources []Resource) (found []admin.Finding) {
 	for i := range resources {
 		if r := &resources[i]; r.Waiting >= manyWaiters {
-			found = append(found, admin.Transient.Finding(r.subject(),
+			found = append(found, admin.Transient.Finding(admin.KindLockContention, r.subject(),
 				fmt.Sprintf("has %d requests waiting for its locks", r.Waiting),
 				"Clients change the same thing at the same time. Give each its own folder or file, or larger parts of the file."))
 		}

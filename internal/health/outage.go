@@ -90,7 +90,7 @@ func (c *Cluster) diskOutage(t *Target) admin.Finding {
 	if t.Reason != "" {
 		title += ": " + t.Reason
 	}
-	return outlook.Severity.Finding(t.Name, title, strings.TrimSpace(c.remedy(t, t.State)+" "+outlook.Meanwhile))
+	return outlook.Severity.Finding(admin.KindTargetDown, t.Name, title, strings.TrimSpace(c.remedy(t, t.State)+" "+outlook.Meanwhile))
 }
 
 var serverOf = map[string]string{"MDT": "MDS", "OST": "OSS"}
@@ -99,7 +99,7 @@ var serverOf = map[string]string{"MDT": "MDS", "OST": "OSS"}
 // that other targets are served at its address.
 func (c *Cluster) serverOutage(targets []*Target, runs bool) admin.Finding {
 	first := targets[0] // the MDT, if it is among them
-	f := admin.Finding{Subject: strings.TrimSpace(serverOf[first.Kind] + " " + first.Host)}
+	f := admin.Finding{Kind: admin.KindTargetDown, Subject: strings.TrimSpace(serverOf[first.Kind] + " " + first.Host)}
 	if first.Address != "" {
 		f.Subject += " (" + first.Address + ")"
 	}

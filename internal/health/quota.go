@@ -86,15 +86,15 @@ func CheckQuota(q Quota, now time.Time) admin.Health {
 		}
 	}
 	if more := at + near - quotaFindings; more > 0 {
-		h.Findings = append(h.Findings, admin.Warning.Finding(fmt.Sprint(more, " more"), "near a limit",
+		h.Findings = append(h.Findings, admin.Warning.Finding(admin.KindQuota, fmt.Sprint(more, " more"), "near a limit",
 			"The table has all of them."))
 	}
 	if slices.ContainsFunc(q.Owners, func(o QuotaOwner) bool { return o.Missing }) {
-		h.Findings = append(h.Findings, admin.Warning.Finding("Usage", "may be more than is shown: a target did not answer",
+		h.Findings = append(h.Findings, admin.Warning.Finding(admin.KindQuota, "Usage", "may be more than is shown: a target did not answer",
 			unreachableRemedy))
 	}
 	if q.Problem != "" {
-		h.Findings = append(h.Findings, admin.Warning.Finding("This process", "cannot read quota: "+q.Problem,
+		h.Findings = append(h.Findings, admin.Warning.Finding(admin.KindQuota, "This process", "cannot read quota: "+q.Problem,
 			"Look at the state of its targets."))
 	}
 	h.Severity, h.Title = q.headline(at, near)
@@ -144,7 +144,7 @@ func checkOwner(o *QuotaOwner, keepsTrash bool, now time.Time) admin.Finding {
 	if o.Inodes.urgency() > o.Space.urgency() {
 		what, u = "inodes", &o.Inodes
 	}
-	f := admin.Finding{Severity: o.Severity, Subject: phrase.OwnerKind(o.Kind) + " " + phrase.Owner(o.ID, o.Name)}
+	f := admin.Finding{Severity: o.Severity, Kind: admin.KindQuota, Subject: phrase.OwnerKind(o.Kind) + " " + phrase.Owner(o.ID, o.Name)}
 	f.Remedy = fmt.Sprintf("%s, or raise the limit: lfs setquota -%c %d%s%s MOUNT",
 		deleteFiles(keepsTrash), o.Kind[0], o.ID, o.Space.raise("b", 1<<20, "M"), o.Inodes.raise("i", 1, ""))
 	inGrace := u.GraceEndsMs != nil

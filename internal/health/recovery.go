@@ -168,25 +168,25 @@ func CheckRecovery(r Recovery, now time.Time) admin.Health {
 func checkTargetRecovery(t *TargetRecovery, now time.Time) (found []admin.Finding) {
 	recent := t.EndedMs != nil && now.Sub(time.UnixMilli(*t.EndedMs)) < recoveryNews
 	if missing := t.Clients.Missing; len(missing) > 0 && t.recovers() {
-		found = append(found, admin.Transient.Finding(t.Name,
+		found = append(found, admin.Transient.Finding(admin.KindRecovery, t.Name,
 			"waits for "+phrase.Count(len(missing), "client", "clients")+": "+nameSome(missing),
 			fmt.Sprintf("They come back by themselves when their hosts are up. In %.0f s they are evicted. "+
 				"If they will not come, end the wait: lctl abort_recovery %s", *t.TimeRemainingSec, t.Name)))
 	}
 	if t.Clients.Evicted > 0 && recent {
-		found = append(found, admin.Warning.Finding(t.Name,
+		found = append(found, admin.Warning.Finding(admin.KindEviction, t.Name,
 			"evicted "+phrase.Count(t.Clients.Evicted, "client that was", "clients that were")+" not back in time",
 			"What these had not written back is lost, and their applications are told. "+
 				"The log names them; look at their hosts and network."))
 	}
 	if t.RefusedRequests > 0 && (recent || t.recovers()) {
-		found = append(found, admin.Warning.Finding(t.Name,
+		found = append(found, admin.Warning.Finding(admin.KindRecovery, t.Name,
 			"refused to replay "+phrase.Count(t.RefusedRequests, "request", "requests")+
 				": what they stand on was lost with a client",
 			"The log of the clients names the files. commit_on_sharing=1 keeps this from happening."))
 	}
 	if t.Restored != "" {
-		found = append(found, admin.Warning.Finding(t.Name,
+		found = append(found, admin.Warning.Finding(admin.KindRestored, t.Name,
 			"was restored from a backup or has lost commits to a damaged disk or lctl replica_force, "+
 				"and the OSTs keep the objects made since",
 			"Start all OSTs, or deactivate lost ones: mirrored files wait for them. "+
@@ -207,7 +207,7 @@ func checkImport(i *Import, now time.Time) (admin.Finding, bool) {
 			effect = "gets no new files"
 		}
 		device := i.Name[strings.IndexByte(i.Name, '.')+1:]
-		return admin.Warning.Finding(i.Target, "is deactivated "+where+" and "+effect,
+		return admin.Warning.Finding(admin.KindTargetDeactivated, i.Target, "is deactivated "+where+" and "+effect,
 			"When it is to be used again: lctl activate "+device), true
 	}
 	awayMs := now.UnixMilli() - i.SinceMs
@@ -218,7 +218,7 @@ func checkImport(i *Import, now time.Time) (admin.Finding, bool) {
 	if i.Error != "" {
 		title += " (" + i.Error + ")"
 	}
-	return admin.Warning.Finding(i.Target, title,
+	return admin.Warning.Finding(admin.KindTargetUnreachable, i.Target, title,
 		"Calls that need it wait and go on by themselves. Start its process, or look at the network; "+
 			"if it will not come back: lctl deactivate "+i.Target), true
 }

@@ -134,7 +134,7 @@ func replyStall(target string, requests []clientRequest) (stall admin.Finding, f
 	oldest := &requests[0]
 	title := fmt.Sprintf("of %s has waited %s for a reply from %s (%s)",
 		nameSome(distinct(clients)), phrase.Age(oldest.WaitedMs), target, phrase.Printable(oldest.Operation))
-	return admin.Warning.Finding(stallSubject, title, replyRemedy), true
+	return admin.Warning.Finding(admin.KindRequestStalled, stallSubject, title, replyRemedy), true
 }
 
 // lockStalls makes a finding for each lock that a request has waited long for.
@@ -159,7 +159,7 @@ func lockStalls(resources []Resource) (found []admin.Finding) {
 		if len(holding) > 0 {
 			title += ", held by " + nameSome(distinct(holding))
 		}
-		found = append(found, admin.Warning.Finding(stallSubject, title, lockRemedy))
+		found = append(found, admin.Warning.Finding(admin.KindRequestStalled, stallSubject, title, lockRemedy))
 	}
 	return found[:min(len(found), MaxStalls)]
 }

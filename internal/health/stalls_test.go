@@ -49,7 +49,7 @@ func TestStalledRequestsSayWhoWaitsForWhom(t *testing.T) {
 		cluster := Cluster{Targets: []Target{{Name: ost, State: c.state}}, Processes: c.requests, StalledLocks: c.resources}
 		var h admin.Health
 		if c.state != StateActive {
-			h.Findings = []admin.Finding{admin.Critical.Finding(ost, "is hung", "")}
+			h.Findings = []admin.Finding{admin.Critical.Finding(admin.KindTargetState, ost, "is hung", "")}
 		}
 		cluster.addStalls(&h)
 		var got, effects []string

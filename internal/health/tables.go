@@ -22,7 +22,7 @@ const (
 
 // CheckTable says what is wrong with a hash table or cache, and false if nothing is. path names it.
 func CheckTable(path string, s *stats.TableStats) (admin.Finding, bool) {
-	f := admin.Finding{Severity: admin.Warning, Subject: path}
+	f := admin.Finding{Severity: admin.Warning, Kind: admin.KindTable, Subject: path}
 	load, known := s.Theta()
 	canGrow := s.GrowTheta > 0 && (s.MaxBuckets < 0 || s.Buckets < s.MaxBuckets)
 	unused := s.Entries - max(s.Busy, 0)

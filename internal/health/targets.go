@@ -37,14 +37,15 @@ func (c *Cluster) checkTarget(t *Target) (found []admin.Finding) {
 		if t.Reason != "" {
 			title += ": " + t.Reason
 		}
-		found = append(found, t.stateSeverity().Finding(t.Name, title, c.remedy(t, t.State)))
+		found = append(found, t.stateSeverity().Finding(t.stateKind(), t.Name, title, c.remedy(t, t.State)))
 	}
 	if t.Space != nil && t.State != StateFull {
 		used := t.Space.usedPercent()
 		if severity := severityOfUse(used); severity != admin.OK {
-			found = append(found, severity.Finding(t.Name, fmt.Sprintf("is %.0f %% full", used), c.remedy(t, StateFull)))
+			found = append(found, severity.Finding(admin.KindTargetSpace, t.Name, fmt.Sprintf("is %.0f %% full", used), c.remedy(t, StateFull)))
 		} else if t.namesOnly {
-			found = append(found, admin.Warning.Finding(t.Name, "keeps its remaining space for names: new files store all their bytes on OSTs", namesOnlyRemedy))
+			found = append(found, admin.Warning.Finding(admin.KindTargetSpace, t.Name,
+				"keeps its remaining space for names: new files store all their bytes on OSTs", namesOnlyRemedy))
 		}
 	}
 	found = append(found, checkIntegrity(t)...)
@@ -53,12 +54,20 @@ func (c *Cluster) checkTarget(t *Target) (found []admin.Finding) {
 	if t.Inodes != nil && !fullMDT {
 		used := 100 - float64(t.Inodes.Free)/float64(t.Inodes.Total)*100
 		if severity := severityOfUse(used); severity != admin.OK {
-			found = append(found, severity.Finding(t.Name, fmt.Sprintf("has used %.0f %% of its inodes", used),
+			found = append(found, severity.Finding(admin.KindTargetInodes, t.Name, fmt.Sprintf("has used %.0f %% of its inodes", used),
 				"When they are gone no file can be created on it, whatever space is left. "+
 					deleteFiles(c.KeepsTrash)+" or add a target."))
 		}
 	}
 	return found
+}
+
+// stateKind keeps a target that fills up one alert, before and after its state says so.
+func (t *Target) stateKind() admin.FindingKind {
+	if t.State == StateFull {
+		return admin.KindTargetSpace
+	}
+	return admin.KindTargetState
 }
 
 // stateSeverity rates the finding about a target's state. For a full target that finding replaces those about space and inodes, so it

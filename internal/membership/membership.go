@@ -71,6 +71,8 @@ type Replica struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`
 	Role    Role   `json:"role"`
+	// Hostname is empty while the replica is down, and for one of release 0.2.0.
+	Hostname string `json:"hostname,omitempty"`
 	// Lag is how many committed log entries the replica has not applied.
 	Lag   uint64 `json:"lag"`
 	Voter bool   `json:"voter"`

@@ -117,7 +117,7 @@ func TestQuotaAdviceLiftsTheLimitThatBinds(t *testing.T) {
 }
 
 func TestSoftLimitBlocksOnlyAfterItsGrace(t *testing.T) {
-	for left, want := range map[time.Duration]string{time.Hour: "warn User 5 is above its soft limit of inodes; in ", -time.Hour: "bad User 5 has been above"} {
+	for left, want := range map[time.Duration]string{time.Hour: "warn quota User 5 is above its soft limit of inodes; in ", -time.Hour: "bad quota User 5 has been above"} {
 		f, now := feedOf(t, nil)
 		f.registry.Text("mdt.fs-MDT0000.trash_enabled", "", func() string { return "1" })
 		f.quotas = newQuotas(func(context.Context, int) ([]QuotaID, error) {

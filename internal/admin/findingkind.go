@@ -1,0 +1,63 @@
+package admin
+
+// FindingKind says what a finding is about, in a word that stays the same while its sentence changes. Alerts and the metric
+// strake_health_findings go by it, so a kind is never renamed.
+type FindingKind string
+
+// The kinds.
+const (
+	KindMGSUnreachable FindingKind = "mgs-unreachable"
+	KindMDTUnavailable FindingKind = "mdt-unavailable"
+	KindGroupOfTwo     FindingKind = "group-of-two"
+	KindReplicaDown    FindingKind = "replica-down"
+	KindReplicaDisk    FindingKind = "replica-disk"
+	KindReplicaBehind  FindingKind = "replica-behind"
+
+	KindTargetDown        FindingKind = "target-down"
+	KindTargetState       FindingKind = "target-state"
+	KindTargetSpace       FindingKind = "target-space"
+	KindTargetInodes      FindingKind = "target-inodes"
+	KindTargetDuplicate   FindingKind = "target-duplicate"
+	KindTargetRolledBack  FindingKind = "target-rolled-back"
+	KindTargetDeactivated FindingKind = "target-deactivated"
+	KindTargetUnreachable FindingKind = "target-unreachable"
+	KindHalfDrained       FindingKind = "half-drained"
+	KindDatabaseDamaged   FindingKind = "database-damaged"
+	KindScrubOverdue      FindingKind = "scrub-overdue"
+	KindBlocksRepaired    FindingKind = "blocks-repaired"
+	KindRecovery          FindingKind = "recovery"
+	KindRestored          FindingKind = "restored"
+
+	KindFilesLost     FindingKind = "files-lost"
+	KindFilesDamaged  FindingKind = "files-damaged"
+	KindFilesDegraded FindingKind = "files-degraded"
+	KindFewDomains    FindingKind = "few-domains"
+	KindOrphans       FindingKind = "orphans"
+
+	KindClient         FindingKind = "client"
+	KindEviction       FindingKind = "eviction"
+	KindRequestStalled FindingKind = "request-stalled"
+	KindLockContention FindingKind = "lock-contention"
+	KindQuota          FindingKind = "quota"
+
+	KindClock            FindingKind = "clock"
+	KindTable            FindingKind = "table"
+	KindReportUnreadable FindingKind = "report-unreadable"
+	KindBackup           FindingKind = "backup"
+	KindCertificate      FindingKind = "certificate"
+	KindAlertUndelivered FindingKind = "alert-undelivered"
+	KindMaintenance      FindingKind = "maintenance"
+)
+
+// FindingKinds returns all kinds.
+func FindingKinds() []FindingKind {
+	return []FindingKind{
+		KindMGSUnreachable, KindMDTUnavailable, KindGroupOfTwo, KindReplicaDown, KindReplicaDisk, KindReplicaBehind,
+		KindTargetDown, KindTargetState, KindTargetSpace, KindTargetInodes, KindTargetDuplicate, KindTargetRolledBack,
+		KindTargetDeactivated, KindTargetUnreachable, KindHalfDrained, KindDatabaseDamaged, KindScrubOverdue, KindBlocksRepaired,
+		KindRecovery, KindRestored,
+		KindFilesLost, KindFilesDamaged, KindFilesDegraded, KindFewDomains, KindOrphans,
+		KindClient, KindEviction, KindRequestStalled, KindLockContention, KindQuota,
+		KindClock, KindTable, KindReportUnreadable, KindBackup, KindCertificate, KindAlertUndelivered, KindMaintenance,
+	}
+}

@@ -1,0 +1,260 @@
+package maintenance
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/membership"
+	"github.com/strakefs/strake/internal/phrase"
+	"github.com/strakefs/strake/internal/redundancy"
+)
+
+// caughtUp is the lag, in log entries, that a follower under load has anyway.
+const caughtUp = 256
+
+// Host is what stops together.
+type Host struct {
+	// Name is as the administrator has given it.
+	Name     string   `json:"name"`
+	Replicas []string `json:"replicas,omitempty"`
+	OSTs     []string `json:"osts,omitempty"`
+}
+
+// Covers reports whether another name stands for this host: it is the same name, or has the same servers.
+func (h Host) Covers(other Host) bool {
+	return h.Name == other.Name || (slices.Equal(h.Replicas, other.Replicas) && slices.Equal(h.OSTs, other.OSTs))
+}
+
+// String names the host with its parts.
+func (h Host) String() string {
+	parts := slices.Clone(h.OSTs)
+	for _, name := range slices.Backward(h.Replicas) {
+		parts = slices.Insert(parts, 0, "the MDT on "+name)
+	}
+	return fmt.Sprintf("%s (%s)", h.Name, nameSome(parts))
+}
+
+func nameSome(names []string) string {
+	const named = 6
+	if over := len(names) - named; over > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:named], ", "), over)
+	}
+	return strings.Join(names, ", ")
+}
+
+// Window is a host's time in maintenance.
+type Window struct {
+	Host
+	// Expected are those of the OSTs that were up at the beginning. Only their rebuilds and alerts are held, and only they must return.
+	Expected []string  `json:"expected,omitempty"`
+	By       string    `json:"by"`
+	Since    time.Time `json:"since"`
+	Until    time.Time `json:"until"`
+}
+
+// Verdict is the reply to each question and order about a host.
+type Verdict struct {
+	Host Host `json:"host"`
+	// Obstacles is empty for a yes.
+	Obstacles []string `json:"obstacles"`
+	// Window is the one that is open now, whichever host it is for.
+	Window *Window `json:"window,omitempty"`
+	// Successor is the replica that is to take the lead from the host, if that has it.
+	Successor string `json:"successor,omitempty"`
+}
+
+// OST is an OST as the leader knows it.
+type OST struct {
+	Name  string
+	Index uint32
+	// Hostname and Address are those of its process. Node is the name in that one's certificate, and may be empty.
+	Hostname, Address, Node string
+	// Up says that the MDT reaches it, and Open that it takes new objects.
+	Up, Open bool
+}
+
+// Cluster is what the leader knows of the servers.
+type Cluster struct {
+	Group membership.Status
+	OSTs  []OST
+	// Window is nil unless one is open.
+	Window *Window
+}
+
+// Files is what the healer knows of the files that have copies on a host.
+type Files struct {
+	// Unusable would have no usable copy without the host.
+	Unusable uint64
+	// Unverified have copies that wait for a comparison or a repair, so that the host's may be the only good one.
+	Unverified uint64
+}
+
+// Resolve finds the servers of a host name or node name. The error has kind NotExist, and lists the names.
+func (c *Cluster) Resolve(name string) (Host, error) {
+	h := Host{Name: name}
+	var addresses, ips, known []string
+	for _, r := range c.Group.Replicas {
+		known = append(known, r.Node, r.Hostname)
+		if r.Node == name || sameHostname(r.Hostname, name) {
+			addresses = append(addresses, r.Address)
+		}
+	}
+	for _, o := range c.OSTs {
+		known = append(known, o.Node, o.Hostname)
+		if sameHostname(o.Hostname, name) {
+			ips = append(ips, redundancy.HostOf(o.Address))
+		}
+		if o.Node == name || sameHostname(o.Hostname, name) || slices.Contains(addresses, o.Address) {
+			h.OSTs = append(h.OSTs, o.Name)
+		}
+	}
+	for _, r := range c.Group.Replicas {
+		// A replica that is down, or of release 0.2.0, does not tell its host's name.
+		besideOSTs := r.Hostname == "" && slices.Contains(ips, redundancy.HostOf(r.Address))
+		if besideOSTs || slices.Contains(addresses, r.Address) {
+			h.Replicas = append(h.Replicas, r.Node)
+		}
+	}
+	if name == "" || len(h.OSTs)+len(h.Replicas) == 0 {
+		slices.Sort(known)
+		known = slices.DeleteFunc(slices.Compact(known), func(name string) bool { return name == "" })
+		return h, status.Errorf(status.NotExist, "no server has the host name or node name %.80q; there are %s", name, phrase.Printable(nameSome(known)))
+	}
+	slices.Sort(h.Replicas)
+	slices.Sort(h.OSTs)
+	return h, nil
+}
+
+// sameHostname takes a name with a domain and the same without one for one host.
+func sameHostname(hostname, name string) bool {
+	short := func(name string) string {
+		first, _, _ := strings.Cut(name, ".")
+		return first
+	}
+	return hostname != "" && (strings.EqualFold(hostname, name) || strings.EqualFold(short(hostname), name) || strings.EqualFold(hostname, short(name)))
+}
+
+// String says who has which host, and how that ends.
+func (w *Window) String() string {
+	return fmt.Sprintf("%s is in maintenance until %s, entered by %s: end that with strake maintenance leave %[1]s",
+		w.Name, w.Until.UTC().Format(time.RFC3339), w.By)
+}
+
+// sound reports whether a replica can vote, commit and lead.
+func sound(r *membership.Replica) bool {
+	return r.Voter && r.Role != membership.Down && r.Rebuild == "" && r.Disk != membership.DiskHung && !r.Full && r.Lag <= caughtUp
+}
+
+// ObstaclesToStop says why a host cannot be stopped now without keeping applications waiting.
+func (c *Cluster) ObstaclesToStop(h Host, files Files) (obstacles []string) {
+	if c.Window != nil && !c.Window.Covers(h) {
+		obstacles = append(obstacles, c.Window.String())
+	}
+	if obstacle := c.majorityWithout(h); obstacle != "" {
+		obstacles = append(obstacles, obstacle)
+	}
+	if files.Unusable > 0 {
+		obstacles = append(obstacles, phrase.Count(files.Unusable, "file", "files")+" would have no usable copy. "+
+			"Wait if lctl rebuild_status shows a rebuild, start the OSTs that it shows as down, or give the files copies with lfs mirror extend")
+	}
+	if files.Unverified > 0 {
+		obstacles = append(obstacles, unverified(files))
+	}
+	remains := func(o OST) bool { return o.Up && o.Open && !slices.Contains(h.OSTs, o.Name) }
+	if len(h.OSTs) > 0 && !slices.ContainsFunc(c.OSTs, remains) {
+		obstacles = append(obstacles, "no other OST is up and takes new data")
+	}
+	return obstacles
+}
+
+func unverified(files Files) string {
+	return "the copies of " + phrase.Count(files.Unverified, "file", "files") + " are being compared or repaired, which ends by itself"
+}
+
+func (c *Cluster) majorityWithout(h Host) string {
+	voters, _ := c.Group.Voters()
+	remaining := 0
+	var unsound []string
+	for i := range c.Group.Replicas {
+		switch r := &c.Group.Replicas[i]; {
+		case !r.Voter || slices.Contains(h.Replicas, r.Node):
+		case sound(r):
+			remaining++
+		default:
+			unsound = append(unsound, r.Node)
+		}
+	}
+	switch {
+	case remaining > voters/2 || len(h.Replicas) == 0:
+		return ""
+	case voters == 1:
+		return "it has the only copy of the MDT, so every call would wait. With three replicas none does"
+	case len(unsound) == 0:
+		return fmt.Sprintf("the MDT's group would have no majority: %d of %d voters would remain. Add replicas on other hosts", remaining, voters)
+	}
+	return fmt.Sprintf("the MDT's group would have no majority: %d of %d voters would remain. Down or not caught up: %s; see lctl replica_status",
+		remaining, voters, nameSome(unsound))
+}
+
+// Successor is the replica that should lead in place of one on the host. It is empty if the leader is elsewhere, or no other can lead.
+func (c *Cluster) Successor(h Host) string {
+	if leader := c.Group.Leader(); leader == nil || !slices.Contains(h.Replicas, leader.Node) {
+		return ""
+	}
+	fit := slices.DeleteFunc(slices.Clone(c.Group.Replicas), func(r membership.Replica) bool {
+		return !sound(&r) || slices.Contains(h.Replicas, r.Node)
+	})
+	if len(fit) == 0 {
+		return ""
+	}
+	// An empty Disk is a sound one. The newest program leads, so that an upgrade needs fewer changes of leader.
+	return slices.MinFunc(fit, func(a, b membership.Replica) int {
+		return cmp.Or(cmp.Compare(a.Disk, b.Disk), cmp.Compare(b.Format, a.Format))
+	}).Node
+}
+
+// Expected returns the host's OSTs that are up.
+func (c *Cluster) Expected(h Host) (names []string) {
+	for _, o := range c.OSTs {
+		if o.Up && slices.Contains(h.OSTs, o.Name) {
+			names = append(names, o.Name)
+		}
+	}
+	return names
+}
+
+// ObstaclesToReturn says why a host is not back in full.
+func (c *Cluster) ObstaclesToReturn(h Host, copies *redundancy.Status, files Files) (obstacles []string) {
+	expected := h.OSTs
+	if c.Window != nil && c.Window.Covers(h) {
+		expected = c.Window.Expected
+	}
+	for i := range c.Group.Replicas {
+		if r := &c.Group.Replicas[i]; slices.Contains(h.Replicas, r.Node) && !sound(r) {
+			obstacles = append(obstacles, "the replica "+r.Node+" is down or has not caught up: see lctl replica_status")
+		}
+	}
+	var down []string
+	for _, o := range c.OSTs {
+		if !o.Up && slices.Contains(expected, o.Name) {
+			down = append(down, o.Name)
+		}
+	}
+	// No wait helps the files that have no place for a copy, or whose damage keeps it from being made.
+	healable := copies.DegradedFiles - min(copies.DegradedFiles, copies.UnplacedFiles+copies.StuckFiles)
+	switch {
+	case len(down) > 0:
+		return append(obstacles, "not up yet: "+nameSome(down))
+	case !copies.Counted:
+		return append(obstacles, "the MDT is counting the copies of all files")
+	case healable > 0:
+		return append(obstacles, phrase.Count(healable, "file lacks", "files lack")+" a copy in sync: see lctl rebuild_status")
+	case files.Unverified > 0:
+		return append(obstacles, unverified(files))
+	}
+	return obstacles
+}
