@@ -12,10 +12,13 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/membership"
+	"github.com/strakefs/strake/internal/redundancy"
 	"github.com/strakefs/strake/server/authority"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/target"
@@ -161,6 +164,15 @@ func (n *Node) keepCredential() {
 	}
 }
 
+// Certificate returns when the node's certificate was issued and when it expires. Both are zero without TLS.
+func (n *Node) Certificate() (issued, expires time.Time) {
+	if t := &n.trust; t.keeper != nil {
+		c := t.guard.Credential()
+		return c.Issued, c.Expires
+	}
+	return issued, expires
+}
+
 // evictRevoked ends the exports of revoked nodes, whose connections are cut already: their locks go to others now, and no recovery waits for them.
 func evictRevoked(t *target.Target, c *wirepb.Config) {
 	if len(c.GetRevoked()) == 0 {
@@ -185,14 +197,11 @@ func (m *mds) obey(ctx context.Context, q auth.Order) (out auth.Outcome, err err
 	case auth.VerbToken:
 		out.Secret, err = a.NewToken(ctx, &q)
 	case auth.VerbList:
-		served := map[string][]string{}
-		for _, t := range m.mgs.Config().Targets {
-			served[auth.FormatID(t.Node)] = append(served[auth.FormatID(t.Node)], string(t.Name))
-		}
-		out.Nodes = a.Nodes()
-		for i := range out.Nodes {
-			out.Nodes[i].Targets = served[out.Nodes[i].ID]
-		}
+		out.Nodes = withTargets(a.Nodes(), m.mgs.Config(), new(n.Replicas()))
+	case auth.VerbTokens:
+		out.Tokens = a.Tokens()
+	case auth.VerbRevokeToken:
+		out.Tokens, err = a.RevokeToken(ctx, q.Name)
 	case auth.VerbRevoke:
 		node, err := a.Revoke(ctx, q.Name)
 		if err != nil {
@@ -214,4 +223,26 @@ func (m *mds) obey(ctx context.Context, q auth.Order) (out auth.Outcome, err err
 		err = status.Errorf(status.Invalid, "unknown order %.40q: take this command and the server from one build", q.Verb)
 	}
 	return out, err
+}
+
+// withTargets adds to nodes which targets each serves. Replicas share one ID, so theirs are told apart by the address.
+func withTargets(nodes []auth.Node, c *wirepb.Config, group *membership.Status) []auth.Node {
+	served := map[string][]*wirepb.Target{}
+	for _, t := range c.Targets {
+		served[auth.FormatID(t.Node)] = append(served[auth.FormatID(t.Node)], t)
+	}
+	for i := range nodes {
+		node, address := &nodes[i], ""
+		for _, r := range group.Replicas {
+			if r.Node == node.Name && node.ID == auth.FormatID(auth.HomeID) {
+				address, node.Address = r.Address, redundancy.HostOf(r.Address)
+			}
+		}
+		for _, t := range served[node.ID] {
+			if group.Alone() || address == "" || t.Kind == mgc.KindMDT || Place(t) == address {
+				node.Targets = append(node.Targets, string(t.Name))
+			}
+		}
+	}
+	return nodes
 }

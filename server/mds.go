@@ -49,6 +49,7 @@ type mds struct {
 	healer      *rebuild.Healer
 	journal     *rebuild.Journal
 	rebalancing *admin.Runner
+	maintainer  *maintainer
 	leaving     leaving
 	finds       chan find // see foundDamage
 	state       reported
@@ -83,6 +84,7 @@ func (n *Node) newMDS(dev *boltdev.Device) *mds {
 	m := &mds{n: n, dir: dir, dev: dev, finds: make(chan find, maxFinds), state: reported{disk: n.disks.idOf(dir)}}
 	m.inherited = dev.Committed()
 	m.lifetime.begin()
+	m.maintainer = newMaintainer(m)
 	m.stats = n.o.Stats.Scope()
 	m.jobs = jobScope{lifetime: &m.lifetime, jobs: n.o.AdminJobs, params: m.stats}
 	n.running = m
@@ -128,7 +130,7 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 	}
 	m.mgs, err = mgs.Open(ctx, mgs.Options{FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Log: n.log, Guard: n.nodemaps.guard,
 		Revoked: m.authority.Revoked, Damaged: m.foundDamage, Replicas: n.group().Addresses,
-		Lineage: m.lineage(), Reachable: m.reachable, CheckUnproven: m.checkUnproven})
+		Lineage: m.lineage(), Reachable: m.reachable, CheckUnproven: m.checkUnproven, Verdict: n.o.Verdict})
 	if err != nil {
 		return err
 	}
@@ -237,6 +239,8 @@ func (m *mds) startMDT(ctx context.Context) error {
 // run starts the MDT's background work.
 func (m *mds) run() {
 	m.applyConfig(m.link.mgc.Last())
+	m.maintainer.load()
+	m.lifetime.scrubbing.Go(m.maintainer.expire)
 	m.objects.Configured()
 	m.link.mgc.Watch(m.applyConfig)
 	m.lifetime.wait.Go(func() { m.link.reportLoop(m.lifetime.ctx, m) })

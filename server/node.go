@@ -39,6 +39,8 @@ type Options struct {
 	FailPoints *failpoint.Set
 	// Answer answers what others ask this process by way of the MGS; may be nil.
 	Answer mgc.Answer
+	// Verdict gives the health of the file system as any node may know it, while this process has the MGS. It may be nil.
+	Verdict func(ctx context.Context) ([]byte, error)
 	// StateDir is where the host remembers which disks the targets are on. If it is empty, only the targets remember each other.
 	StateDir string
 	// AdminJobs gets the runners of drain, rebalance, compaction and backup. If it is nil, only their parameters reach them.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/maintenance"
 	"github.com/strakefs/strake/server/internal/replica"
 )
 
@@ -16,13 +17,19 @@ const (
 	verbPool        = "pool"
 	verbPetition    = "petition"
 	verbBackupPoint = "backup-point"
+	verbMaintenance = "maintenance"
 )
+
+var errLeaderChanged = status.Errorf(status.Again, "the leader has changed meanwhile: look whether this has taken effect, and try again")
 
 func (n *Node) handleOrders() {
 	n.HandleAtLeader(verbOrder, atMDS(n, (*mds).obey))
 	n.HandleAtLeader(verbPermanent, atMDS(n, (*mds).setPermanent))
 	n.HandleAtLeader(verbPool, atMDS(n, (*mds).changePool))
 	n.HandleAtLeader(verbBackupPoint, atMDS(n, (*mds).backupPoint))
+	n.HandleAtLeader(verbMaintenance, atMDS(n, func(m *mds, ctx context.Context, q maintenance.Order) (maintenance.Verdict, error) {
+		return m.maintainer.obey(ctx, q)
+	}))
 	n.handleTrash()
 	n.HandleAtLeader(verbPetition, replica.Handle(desk{n}.grant))
 }
@@ -35,7 +42,7 @@ func atMDS[In, Out any](n *Node, method func(*mds, context.Context, In) (Out, er
 			return out, errNoMGS
 		}
 		if out, err = method(m, ctx, in); err != nil && !m.Pass() {
-			err = status.Errorf(status.Again, "the leader has changed meanwhile: look whether this has taken effect, and try again")
+			err = errLeaderChanged
 		}
 		return out, err
 	})

@@ -14,6 +14,10 @@ const (
 	VerbList = "list"
 	// VerbRevoke revokes the node whose name or number is Name.
 	VerbRevoke = "revoke"
+	// VerbTokens asks for the tokens that are valid.
+	VerbTokens = "tokens"
+	// VerbRevokeToken withdraws the token whose ID is Name.
+	VerbRevokeToken = "revoke-token"
 	// VerbRelease lets another node serve the target Name.
 	VerbRelease = "release"
 	// VerbTool asks for a credential with which a tool acts as home for a while. A process without TLS gives none.
@@ -37,8 +41,25 @@ type Outcome struct {
 	Secret string `json:"secret,omitempty"`
 	Nodes  []Node `json:"nodes,omitempty"`
 	// Untold are the targets whose servers have not confirmed a revocation.
-	Untold []string `json:"untold,omitempty"`
+	Untold []string      `json:"untold,omitempty"`
+	Tokens []ListedToken `json:"tokens,omitempty"`
 }
+
+// ListedToken is a token without its secret.
+type ListedToken struct {
+	ID    string `json:"id"`
+	Roles string `json:"roles"`
+	Root  bool   `json:"root"`
+	// Name is that of the only node that may join with it, or empty.
+	Name    string    `json:"name,omitempty"`
+	Expires time.Time `json:"expires"`
+	By      string    `json:"by,omitempty"`
+	// Joined are the nodes that have shown it, replicas excepted.
+	Joined []string `json:"joined,omitempty"`
+}
+
+// TokenID names the token of a Digest for administrators.
+func TokenID(digest string) string { return digest[:min(len(digest), 12)] }
 
 // Node is a node as the authority lists it.
 type Node struct {

@@ -3,6 +3,7 @@ package check
 import (
 	"encoding/binary"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/rebuild"
 	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/ost"
@@ -303,6 +305,11 @@ func decodeRegistry(k, v []byte) (Fields, error) {
 	case len(k) > 0 && k[0] == authority.Prefix[0]:
 		what, text := authority.Describe(k, v)
 		return Fields{{what, text}}, nil
+	case len(k) > 0 && k[0] == mgs.DocumentPrefix[0]:
+		if !json.Valid(v) {
+			return nil, fmt.Errorf("the document %q is no JSON", k[1:])
+		}
+		return Fields{{"document", string(k[1:])}, {"text", "not shown"}}, nil
 	case len(k) > 0 && k[0] == 'p':
 		return Fields{{"param", string(k[1:])}, {"value", string(v)}}, nil
 	case string(k) == "m":

@@ -2,6 +2,7 @@ package config
 
 import (
 	"log/slog"
+	"net/netip"
 	"strings"
 	"time"
 )
@@ -146,6 +147,8 @@ type Config struct {
 
 	// HTTP is the dashboard's address in the same form; empty: no dashboard.
 	HTTP string
+	// HTTPProxies are the reverse proxies in front of the dashboard.
+	HTTPProxies []netip.Addr
 	// HTTPHosts are further names of the dashboard; HTTPCert and HTTPKey are files, both or none.
 	HTTPHosts         []string
 	HTTPCert, HTTPKey string

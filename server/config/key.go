@@ -30,6 +30,7 @@ const (
 	KeyListen     = "listen"
 	KeyHTTP       = "http"
 	KeyHTTPHost   = "http-host"
+	KeyHTTPProxy  = "http-proxy"
 	KeyHTTPCert   = "http-cert"
 	KeyHTTPKey    = "http-key"
 	KeyMount      = "mount"
@@ -80,6 +81,8 @@ var keys = [...]Key{
 		Help: "dashboard address (default 127.0.0.1:9881, none for a client; none opens no port); elsewhere than on loopback with TLS and a login"},
 	{Name: KeyHTTPHost, Arg: "NAME", Repeated: true, Commas: true,
 		Help: "further names under which the dashboard may be asked for"},
+	{Name: KeyHTTPProxy, Arg: "ADDRESS", Repeated: true, Commas: true,
+		Help: "IP addresses of reverse proxies in front of the dashboard; their requests need a login, and name their sender in X-Forwarded-For"},
 	{Name: KeyHTTPCert, Arg: "FILE",
 		Help: "certificate of the dashboard, in PEM (default: one of its own)"},
 	{Name: KeyHTTPKey, Arg: "FILE",

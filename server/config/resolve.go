@@ -2,6 +2,7 @@ package config
 
 import (
 	"log/slog"
+	"net/netip"
 	"path"
 	"path/filepath"
 	"strconv"
@@ -288,6 +289,13 @@ func resolveHTTPS(c *Config, s Settings) error {
 		if h == "" || !validHost(h) {
 			return invalidf("%s: %q is no host's name", s.origin(KeyHTTPHost), h)
 		}
+	}
+	for _, text := range s.list(KeyHTTPProxy) {
+		proxy, err := netip.ParseAddr(text)
+		if err != nil {
+			return invalidf("%s: %q is no IP address; write the one from which the proxy connects, such as 127.0.0.1", s.origin(KeyHTTPProxy), text)
+		}
+		c.HTTPProxies = append(c.HTTPProxies, proxy.Unmap())
 	}
 	c.HTTPCert, _ = s.one(KeyHTTPCert)
 	c.HTTPKey, _ = s.one(KeyHTTPKey)

@@ -53,6 +53,8 @@ type Options struct {
 	// version cannot prove that it is current. Both may be nil, and must not wait.
 	Reachable     func(ost uint32) bool
 	CheckUnproven func(ost uint32) error
+	// Verdict gives the health of the file system as any node may know it. It may wait until ctx ends, and may be nil.
+	Verdict func(ctx context.Context) ([]byte, error)
 }
 
 // MGS implements rpc.Target.

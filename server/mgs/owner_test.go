@@ -54,7 +54,7 @@ func TestOnlyClientsWithRootLookAtOtherNodes(t *testing.T) {
 		}
 		for _, q := range []*rpc.Request{
 			{Op: wire.OpGather, Body: &wirepb.GatherRequest{Fsname: []byte("strake")}, Reply: new(wirepb.GatherReply)},
-			{Op: wire.OpAsk, Body: &wirepb.AskRequest{Fsname: []byte("strake")}},
+			{Op: wire.OpAsk, Body: &wirepb.AskRequest{Fsname: []byte("strake"), Name: []byte("another")}},
 		} {
 			if err := i.Do(t.Context(), q); (status.Of(err) == status.Access) == root {
 				t.Errorf("%v of %s: %v", q.Op, name, err)

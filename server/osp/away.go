@@ -29,6 +29,12 @@ func (o *OSP) SetGivenUp(givenUp bool) {
 	}
 }
 
+// SetMaintenance says whether the OST's host is about to be stopped. New objects then go to it only where no other OST will do.
+func (o *OSP) SetMaintenance(on bool) { o.maintenance.Store(on) }
+
+// InMaintenance is what SetMaintenance has said last.
+func (o *OSP) InMaintenance() bool { return o.maintenance.Load() }
+
 // presence lets calls end when their OST goes down. The zero value is of one that has not.
 type presence struct {
 	mu     sync.Mutex

@@ -21,7 +21,7 @@ type Candidate struct {
 	Up, Full, Deactivated bool
 	// Leaving: it is deactivated to be drained, and a wide layout does not miss it.
 	Leaving bool
-	// Poor: it works and is to be left alone while others can do: it is degraded, or has not managed to make objects lately.
+	// Poor: it works and is to be left alone while others can do: it is degraded or in maintenance, or has not managed to make objects lately.
 	Poor bool
 	// Ready is how many objects can be had without waiting.
 	Ready int

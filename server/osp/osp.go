@@ -28,6 +28,7 @@ type OSP struct {
 	left        atomic.Int64 // when it was lost last, Unix ns
 	sick        atomic.Bool  // see Set.SetAway
 	givenUp     atomic.Bool  // see SetGivenUp
+	maintenance atomic.Bool  // see SetMaintenance
 	full        atomic.Bool
 	deactivated atomic.Bool           // by the configuration: it is being drained
 	off         atomic.Bool           // by an administrator, here: the parameter active

@@ -17,6 +17,7 @@ func (o *OSP) candidate() Candidate {
 		Index: o.index, Up: o.up.Load() && o.reachable(), Full: o.full.Load(), Deactivated: o.switchedOff(), Poor: o.degraded.Load() || o.barren.Load(),
 		Leaving: o.deactivated.Load(), givenUp: o.givenUp.Load(),
 	}
+	c.Poor = c.Poor || o.maintenance.Load()
 	if s := o.space.Load(); s != nil {
 		c.AvailBytes = s.AvailBytes
 	}

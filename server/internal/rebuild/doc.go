@@ -5,7 +5,7 @@
 //
 // Those of package layout, and:
 //
-//   - view: the OSTs' states at one moment. An OST is overdue when it has been down for rebuild_delay.
+//   - view: the OSTs' states at one moment. An OST is overdue when it has been down for rebuild_delay, unless its host is in maintenance.
 //   - step: one thing to do with a file. plan.go chooses steps, by pure functions of the file and a view.
 //   - tidy: the step that only edits the layout. repair rewrites damaged blocks. compare makes the copies in sync equal to the primary. copy
 //     brings copies into sync, each by a transfer. settle clears Layout.Unsettled.

@@ -208,7 +208,7 @@ func (l *link) state(ctx context.Context, delay time.Duration) ostState {
 	o.away = st.Away()
 	o.longAway = o.away && time.Since(st.Since) >= replacementPatience
 	o.deactivated = l.Deactivated()
-	o.overdue = o.away && (l.downtime(st) >= delay || st.Instance == 0 && l.resumed.Load())
+	o.overdue = o.away && !l.InMaintenance() && (l.downtime(st) >= delay || st.Instance == 0 && l.resumed.Load())
 	o.tight = isTight(st.Space)
 	l.SetGivenUp(o.overdue)
 	o.expected = !o.ready && !o.away && (!st.Up || st.Mirrors)

@@ -74,6 +74,7 @@ type Options struct {
 	Stats *stats.Registry
 
 	absoluteDir string // Device.Dir, for other hosts to show
+	hostname    string
 
 	// A simulation replaces these.
 	tick         time.Duration
@@ -133,6 +134,7 @@ func Open(o Options) (*Group, error) {
 	o.tick, o.segmentBytes = cmp.Or(o.tick, defaultTick), cmp.Or(o.segmentBytes, defaultSegmentBytes)
 	o.format = cmp.Or(o.format, Format)
 	o.absoluteDir = disks.Absolute(o.Device.Dir)
+	o.hostname, _ = os.Hostname() // Without it, the replica is found by its node name.
 	if o.now == nil {
 		o.now = bootClock
 	}

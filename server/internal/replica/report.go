@@ -33,6 +33,7 @@ type report struct {
 	// These are as in membership.Replica.
 	Disk     membership.DiskState `json:"disk,omitempty"`
 	Dir      string               `json:"dir,omitempty"`
+	Hostname string               `json:"hostname,omitempty"`
 	Flush    time.Duration        `json:"flush_ns,omitempty"`
 	Rejoined string               `json:"rejoined,omitempty"`
 	// Absences are those that it has been told of. A copy with the leader's address cannot tell the leader.
@@ -53,7 +54,7 @@ func (n *node) reportLocked(id memberID) report {
 		return report{}
 	}
 	r := n.own
-	r.Format, r.Dir = n.o.format, n.o.absoluteDir
+	r.Format, r.Dir, r.Hostname = n.o.format, n.o.absoluteDir, n.o.hostname
 	r.Position, r.ClockNs = n.log.Position(), n.clockLocked(id)
 	r.Disk, r.Flush = n.diskLocked()
 	if n.o.now()-n.started < rejoinedTicks*n.o.tick {
@@ -110,7 +111,7 @@ func (n *node) replicasLocked() (all []membership.Replica) {
 			r := n.reportLocked(m.ID)
 			out.Rebuild, out.CopiedBytes, out.CopyBytes, out.Full = r.Rebuild, r.CopiedBytes, r.CopyBytes, r.Full
 			out.Disk, out.FlushMs = r.Disk, r.Flush.Milliseconds()
-			out.Dir, out.Rejoined = r.Dir, r.Rejoined
+			out.Dir, out.Hostname, out.Rejoined = r.Dir, r.Hostname, r.Rejoined
 			if r.Applied == 0 && r.Rebuild == "" { // Tables that were just opened, as after the lead, have yet to find their place in the log.
 				out.Lag -= min(out.Lag, r.Committed)
 			}
@@ -157,7 +158,7 @@ func (g *Group) Status() (s membership.Status) {
 	case n != nil:
 		s = n.status()
 	case id.ID == 0:
-		own := membership.Replica{Node: id.Name, Role: membership.Leader, Voter: true}
+		own := membership.Replica{Node: id.Name, Role: membership.Leader, Voter: true, Hostname: g.o.hostname}
 		if len(g.o.Addresses) > 0 {
 			own.Address = g.o.Addresses[0]
 		}

@@ -1,0 +1,271 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/mgc"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/maintenance"
+)
+
+// windowDocument has the JSON of the open maintenance.Window.
+const windowDocument = "maintenance"
+
+// Maintain carries out an order of strake maintenance, wherever the leader is. A no is a verdict with obstacles, and no error.
+func (n *Node) Maintain(ctx context.Context, q maintenance.Order) (v maintenance.Verdict, err error) {
+	if err := n.AskLeader(ctx, verbMaintenance, q, &v); err != nil {
+		return v, err
+	}
+	if q.Verb != maintenance.Enter || len(v.Obstacles) > 0 || v.Successor == "" {
+		return v, nil
+	}
+	if err := n.TransferLeader(ctx, v.Successor); err != nil {
+		return v, status.Errorf(status.Again, "%s is in maintenance, but still has the lead, so repeat the command: %v", v.Host.Name, err)
+	}
+	return v, nil
+}
+
+// MaintenanceWindow is the open one. It is nil without one, and unless HasMDT.
+func (n *Node) MaintenanceWindow() *maintenance.Window {
+	if m := n.mds.Load(); m != nil {
+		return m.maintainer.window.Load()
+	}
+	return nil
+}
+
+// maintainer keeps the window of maintenance during one start of the MDT.
+type maintainer struct {
+	m *mds
+	// turn has weight 1. It is held from the look at the cluster until the window is stored, and taken until the window is loaded.
+	turn   *semaphore.Weighted
+	window atomic.Pointer[maintenance.Window]
+	opened chan struct{} // capacity 1
+}
+
+func newMaintainer(m *mds) *maintainer {
+	k := &maintainer{m: m, turn: semaphore.NewWeighted(1), opened: make(chan struct{}, 1)}
+	k.turn.TryAcquire(1)
+	return k
+}
+
+// load takes over the window of the MDT's last start. Precondition: the OSTs are entered, and the healer does not run yet.
+func (k *maintainer) load() {
+	defer k.turn.Release(1)
+	if k.m.mgs == nil {
+		return
+	}
+	var w *maintenance.Window
+	text, err := k.m.n.Documents().Read(windowDocument)
+	if text != nil {
+		err = json.Unmarshal(text, &w)
+	}
+	if err != nil {
+		k.m.n.log.Warn("whether a host is in maintenance is not known: none counts as such", "err", err)
+		return
+	}
+	k.apply(w)
+}
+
+// apply puts a window, or nil, in force.
+func (k *maintainer) apply(w *maintenance.Window) {
+	k.window.Store(w)
+	for _, o := range k.m.objects.OSTs() {
+		o.SetMaintenance(w != nil && slices.Contains(w.Expected, o.Name()))
+	}
+	select {
+	case k.opened <- struct{}{}:
+	default:
+	}
+}
+
+// store saves a window, or nil, and puts it in force.
+func (k *maintainer) store(ctx context.Context, w *maintenance.Window) (err error) {
+	var text []byte
+	if w != nil {
+		if text, err = json.Marshal(w); err != nil {
+			return err
+		}
+	}
+	if err := k.m.n.Documents().Write(ctx, windowDocument, text); err != nil {
+		return err
+	}
+	k.apply(w)
+	return nil
+}
+
+// expire ends each window at its time, until the MDT stops. It looks every second, since the replicas' clock can jump.
+func (k *maintainer) expire() {
+	for ctx := k.m.lifetime.ctx; ctx.Err() == nil; {
+		var look <-chan time.Time
+		if k.window.Load() != nil {
+			look = time.After(time.Second)
+		}
+		select {
+		case <-look:
+			k.endIfOver(ctx)
+		case <-k.opened:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (k *maintainer) endIfOver(ctx context.Context) {
+	if k.turn.Acquire(ctx, 1) != nil {
+		return
+	}
+	defer k.turn.Release(1)
+	if w := k.window.Load(); w != nil && k.m.n.now().After(w.Until) {
+		k.apply(nil)
+		_ = k.store(ctx, nil) // If that fails, the next leader finds the window expired too.
+		k.m.stats.Note(stats.Event{Kind: stats.EventNode, Trouble: 1, Subject: w.Name, Title: "is no longer in maintenance", Cause: "its time is over"})
+	}
+}
+
+func (k *maintainer) cluster() *maintenance.Cluster {
+	m := k.m
+	c := &maintenance.Cluster{Group: m.n.Replicas(), Window: k.window.Load()}
+	names := map[string]string{}
+	for _, node := range m.authority.Nodes() {
+		names[node.ID] = node.Name
+	}
+	delete(names, auth.FormatID(auth.HomeID)) // Replicas share that number. Their addresses tell them apart.
+	for _, t := range m.mgs.Config().Targets {
+		if t.Kind != mgc.KindOST {
+			continue
+		}
+		o := maintenance.OST{Name: string(t.Name), Index: t.Index, Hostname: hostOf(string(t.Server)), Address: Place(t)}
+		o.Node = names[auth.FormatID(t.Node)]
+		o.Up, o.Open = m.healer.Serves(layout.OSTIndex(t.Index))
+		c.OSTs = append(c.OSTs, o)
+	}
+	return c
+}
+
+func (k *maintainer) obey(ctx context.Context, q maintenance.Order) (v maintenance.Verdict, err error) {
+	if err := q.Check(); err != nil {
+		return v, err
+	}
+	if err := k.turn.Acquire(ctx, 1); err != nil {
+		return v, err
+	}
+	defer k.turn.Release(1)
+	c := k.cluster()
+	if q.Verb == maintenance.Status {
+		return maintenance.Verdict{Obstacles: []string{}, Window: c.Window}, nil
+	}
+	v.Host, err = c.Resolve(q.Host)
+	if leaves := q.Verb == maintenance.Leave || q.Verb == maintenance.Returned; leaves && c.Window != nil && c.Window.Covers(v.Host) {
+		v.Host, err = c.Window.Host, nil // Its servers may have changed since.
+	}
+	if err != nil {
+		return v, err
+	}
+	switch q.Verb {
+	case maintenance.Check:
+		v.Obstacles, err = k.obstaclesToStop(ctx, c, v.Host)
+	case maintenance.Enter:
+		v.Obstacles, err = k.enter(ctx, c, v.Host, &q)
+	case maintenance.Returned:
+		v.Obstacles, err = k.obstaclesToReturn(ctx, c, v.Host)
+	case maintenance.Leave:
+		err = k.leave(ctx, v.Host, q.By)
+	}
+	v.Obstacles = append([]string{}, v.Obstacles...)
+	v.Window, v.Successor = k.window.Load(), c.Successor(v.Host)
+	return v, err
+}
+
+func indicesOf(c *maintenance.Cluster, h maintenance.Host) (osts []layout.OSTIndex) {
+	for _, o := range c.OSTs {
+		if slices.Contains(h.OSTs, o.Name) {
+			osts = append(osts, layout.OSTIndex(o.Index))
+		}
+	}
+	return osts
+}
+
+// obstacleOfRecovery stands in for all others, because replays may yet change any layout.
+const obstacleOfRecovery = "the MDT is in recovery, which ends by itself: see lctl recovery_status"
+
+func (k *maintainer) recovering() bool {
+	select {
+	case <-k.m.objects.Recovered():
+		return false
+	default:
+		return true
+	}
+}
+
+func (k *maintainer) obstaclesToStop(ctx context.Context, c *maintenance.Cluster, h maintenance.Host) (_ []string, err error) {
+	if k.recovering() {
+		return []string{obstacleOfRecovery}, nil
+	}
+	var files maintenance.Files
+	osts := indicesOf(c, h)
+	if files.Unverified, err = k.m.healer.Unverified(ctx, osts); err != nil {
+		return nil, err
+	}
+	if files.Unusable, err = k.m.healer.UnusableWithout(ctx, osts); err != nil {
+		return nil, err
+	}
+	return c.ObstaclesToStop(h, files), nil
+}
+
+func (k *maintainer) obstaclesToReturn(ctx context.Context, c *maintenance.Cluster, h maintenance.Host) (_ []string, err error) {
+	if k.recovering() {
+		return []string{obstacleOfRecovery}, nil
+	}
+	var files maintenance.Files
+	if files.Unverified, err = k.m.healer.Unverified(ctx, indicesOf(c, h)); err != nil {
+		return nil, err
+	}
+	return c.ObstaclesToReturn(h, new(k.m.healer.Status()), files), nil
+}
+
+func (k *maintainer) enter(ctx context.Context, c *maintenance.Cluster, h maintenance.Host, q *maintenance.Order) ([]string, error) {
+	now := k.m.n.now().UTC().Truncate(time.Second)
+	w := &maintenance.Window{Host: h, Expected: c.Expected(h), By: q.By, Since: now, Until: now.Add(cmp.Or(q.For, maintenance.DefaultDuration))}
+	if old := c.Window; old != nil {
+		if !old.Covers(h) || old.By != q.By {
+			return []string{old.String()}, nil
+		}
+		w.Expected, w.Since = old.Expected, old.Since
+	}
+	// New files avoid the host before the count, so that none gets its only copy there afterwards.
+	for _, o := range k.m.objects.OSTs() {
+		o.SetMaintenance(slices.Contains(w.Expected, o.Name()))
+	}
+	defer func() { k.apply(k.window.Load()) }()
+	if !q.Force {
+		if obstacles, err := k.obstaclesToStop(ctx, c, h); err != nil || len(obstacles) > 0 {
+			return obstacles, err
+		}
+	}
+	if err := k.store(ctx, w); err != nil {
+		return nil, err
+	}
+	k.m.stats.Note(stats.Event{Kind: stats.EventChange, Subject: h.Name, Title: "is in maintenance until " + w.Until.Format(time.RFC3339), By: q.By})
+	return nil, nil
+}
+
+// leave succeeds also for a host that is not in maintenance, since its window may have expired.
+func (k *maintainer) leave(ctx context.Context, h maintenance.Host, by string) error {
+	if w := k.window.Load(); w == nil || !w.Covers(h) {
+		return nil
+	}
+	if err := k.store(ctx, nil); err != nil {
+		return err
+	}
+	k.m.stats.Note(stats.Event{Kind: stats.EventChange, Subject: h.Name, Title: "has left maintenance", By: by})
+	return nil
+}
