@@ -1,5 +1,5 @@
 # Alerts for Prometheus; every strake process is a target of its own, at /metrics of its dashboard. Elsewhere than on loopback a scrape needs
-# authorization with the token of admin.token.
+# authorization with a viewer's token, or with that of admin.token where the process has no MDT.
 groups:
   - name: strake
     rules:
@@ -140,3 +140,21 @@ groups:
         annotations:
           summary: "No failure domain can take the missing copies of {{ $value }} files"
           description: "Start or add an OSS in another failure domain, or make room."
+  # These two rules cover every finding of strake status, backups and certificates included, and are silent about a host in maintenance.
+  # They repeat some of those above: keep this group and StrakeNoLeader, or the first group alone.
+  - name: strake-health
+    rules:
+      - alert: StrakeCriticalFinding
+        expr: strake_health_findings{severity="critical"} > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} critical findings of the kind {{ $labels.kind }}"
+          description: "strake status on any server says what is wrong, and what to do."
+      - alert: StrakeWarningFinding
+        expr: strake_health_findings{severity="warning"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} warnings of the kind {{ $labels.kind }}"
+          description: "strake status on any server says what is wrong, and what to do."

@@ -2,37 +2,11 @@
 
 import { strict as assert } from 'node:assert'
 import { ask, logIn, open, page, pictures, press, row, rows, run, see, settings, withRefusals } from './browser.mjs'
+import { change, review } from './changes.mjs'
 
 const { base, hostile, fsname } = settings
 const ost = (index) => `.target[aria-label="${fsname}-OST000${index}"]`
 const shell = (script) => ask('shell', script)
-
-/** Opens a change, fills its fields in, and returns the lines of its confirmation as "what: old > new". */
-async function review(button, within, fields) {
-  await press(button, within)
-  if (fields) {
-    await page.locator('dialog .fields').evaluate((box, values) => {
-      for (const input of box.querySelectorAll('input, select')) {
-        if (input.type === 'checkbox') input.checked = values[input.name].includes(input.value)
-        else if (input.name in values) input.value = values[input.name]
-      }
-      box.closest('form').requestSubmit()
-    }, fields)
-  }
-  await see('#differences, dialog .problem')
-  assert.equal(await page.locator('dialog img').count(), 0)
-  return (await rows('differences')).map((r) => `${r.What}: ${r.Now} > ${r.Afterwards}`).join('\n') || page.innerText('dialog .problem')
-}
-
-async function change(button, within, fields, differences, result) {
-  assert.match(await review(button, within, fields), differences)
-  await press('Confirm')
-  if (result) {
-    await see('dialog :is(pre, .problem)', result)
-    await page.keyboard.press('Escape')
-  }
-  await page.locator('dialog').waitFor({ state: 'hidden' })
-}
 
 async function add(button, within, fields) {
   await review(button, within, fields)

@@ -41,6 +41,7 @@ func (r *machineRoom) kinds() []faultKind {
 	return append(r.diskKinds(),
 		faultKind{name: "kill", begin: r.killHost, overlaps: true},
 		faultKind{name: "stop", begin: r.stopHost},
+		faultKind{name: "maintenance", begin: r.maintainHosts},
 		faultKind{name: "power", begin: func(h *roomHost) roomFault { return r.cutPower(h) }, overlaps: true},
 		faultKind{name: "power-all", begin: r.cycleAll},
 		faultKind{name: "freeze", begin: r.freezeHost, overlaps: true},

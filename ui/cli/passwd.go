@@ -1,16 +1,14 @@
 package cli
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/ui/terminal"
 )
 
 const passwdLong = `passwd sets the password with which people log in to the dashboard of the process that has this data folder; it counts at once. The
@@ -33,7 +31,7 @@ func NewPasswd(file string, set func(dir, password string) error) *cobra.Command
 			if err != nil {
 				return err
 			}
-			password, err := askPassword(cmd.InOrStdin(), cmd.ErrOrStderr())
+			password, err := terminal.AskSecret(cmd.InOrStdin(), cmd.ErrOrStderr(), "New password: ")
 			if err != nil {
 				return fmt.Errorf("passwd: %w", err)
 			}
@@ -59,28 +57,4 @@ func secretFolder(dir, file string) (string, error) {
 		return "", fmt.Errorf("%s has no %s: is it the data folder, and was its process started?", dir, file)
 	}
 	return filepath.Dir(found[0]), nil
-}
-
-// askPassword reads a line, without showing it when it is typed.
-func askPassword(in io.Reader, out io.Writer) (string, error) {
-	if f, ok := in.(*os.File); ok {
-		if was, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS); err == nil {
-			quiet := *was
-			quiet.Lflag &^= unix.ECHO
-			if err := unix.IoctlSetTermios(int(f.Fd()), unix.TCSETS, &quiet); err != nil {
-				return "", err
-			}
-			// When the terminal is gone there is nothing to put right.
-			defer func() { _ = unix.IoctlSetTermios(int(f.Fd()), unix.TCSETS, was) }()
-			if _, err := io.WriteString(out, "New password: "); err != nil {
-				return "", err
-			}
-			defer func() { _, _ = io.WriteString(out, "\n") }()
-		}
-	}
-	line, err := bufio.NewReader(io.LimitReader(in, 4096)).ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
-		return "", err
-	}
-	return strings.TrimRight(line, "\r\n"), nil
 }

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"runtime/debug"
 	"time"
 
 	"github.com/labstack/echo/v4"
@@ -54,7 +56,13 @@ func askedOf(ctx context.Context) (asked, bool) {
 
 // Answer answers a question of another dashboard, which came by way of the MGS. trusted is the MGS's word that its own process asks: only then
 // something is changed or measured. It is safe for concurrent use and may be called before Start.
-func (s *Server) Answer(ctx context.Context, packed []byte, trusted bool) ([]byte, error) {
+func (s *Server) Answer(ctx context.Context, packed []byte, trusted bool) (_ []byte, err error) {
+	defer func() { // net/http does the same for a browser's request. A fault in a page must not end a server.
+		if fault := recover(); fault != nil {
+			s.opts.Log.Error("dashboard request failed", "panic", fault, "stack", string(debug.Stack()))
+			err = errors.New("dash: the request has failed; the log of that process says why")
+		}
+	}()
 	var q question
 	if err := unpack(packed, &q); err != nil {
 		return nil, fmt.Errorf("dash: a question: %w", err)

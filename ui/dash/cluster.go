@@ -12,6 +12,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -26,7 +27,7 @@ type Link interface {
 	Tell(ctx context.Context, name string, word []byte) (known string, next time.Duration, err error)
 	// Gather returns what processes have said since an earlier call, whose last result but one was seen; more says that there is more at once.
 	Gather(ctx context.Context, seen uint64, watched bool) (words []Word, newest uint64, more bool, err error)
-	// Ask puts a question to a process and returns its answer.
+	// Ask puts a question to a process and returns its answer. With no node it returns the home's [Verdicts.Public].
 	Ask(ctx context.Context, node string, question []byte) ([]byte, error)
 }
 
@@ -191,6 +192,8 @@ type cluster struct {
 
 	turn *semaphore.Weighted // of weight 1: who has it may gather
 
+	verdict atomic.Pointer[heardVerdict] // see askVerdict
+
 	mu      sync.Mutex
 	all     map[string]*neighbour // replaced one by one, never changed; guarded by mu
 	dirs    map[string]string     // the last known data directory of each target; guarded by mu
@@ -236,6 +239,9 @@ func (c *cluster) gather(ctx context.Context, age time.Duration, watched bool) {
 			c.mu.Lock()
 			c.problem = err
 			c.mu.Unlock()
+			if isDenial(err) {
+				c.askVerdict(ctx)
+			}
 			return
 		}
 		for i := range words {

@@ -10,19 +10,23 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/labstack/echo/v4"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/strakefs/strake/assets"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/account"
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/ui/history"
+	"github.com/strakefs/strake/ui/internal/manage"
 	"github.com/strakefs/strake/ui/internal/owners"
 )
 
@@ -38,6 +42,8 @@ type Options struct {
 	Listen string
 	// Hosts are names under which the dashboard may be asked for, beside those of this machine.
 	Hosts []string
+	// Proxies are the addresses of reverse proxies. Their requests need a login also on loopback, and name their sender in X-Forwarded-For.
+	Proxies []netip.Addr
 	// CertFile and KeyFile are for TLS, in PEM; without them a certificate is made, and kept in Dir.
 	CertFile, KeyFile string
 	// Dir is the data folder where the secrets are; "" leaves nobody a way to log in.
@@ -70,6 +76,11 @@ type Options struct {
 	Permanent func(ctx context.Context, name, value string) error
 	// Admin changes the cluster; nil as Permanent is.
 	Admin Admin
+	// Manage carries out a request about accounts, alerts or maintenance, and ChangeGroup "transfer" or "remove" for a replica. Both may be nil.
+	Manage      func(ctx context.Context, q manage.Request) (manage.Reply, error)
+	ChangeGroup func(ctx context.Context, verb, node string) error
+	// Accounts returns who may log in beside the holder of the secrets in Dir. With fresh it may wait, briefly, for the newest. It may be nil.
+	Accounts func(ctx context.Context, fresh bool) account.Book
 	// AdminJobs are those of the server in this process, for drains, rebalances and backups. It may be nil.
 	AdminJobs *admin.Jobs
 	// Browse finds a file or folder, with at most limit entries behind the place after; nil on a process without the metadata target.
@@ -115,6 +126,9 @@ type Server struct {
 	telling     sync.WaitGroup
 	profiling   sync.Mutex // held while a profile is taken
 
+	verdicts Verdicts
+	upkeep   upkeeper
+
 	changed     chan struct{} // holds a token when a change waits to be written down
 	files       disks.Writer  // of history and events
 	eventsSaved []eventView   // what the file has; used by keepHistory only
@@ -144,6 +158,8 @@ func New(opts Options) (*Server, error) {
 		forecast:    func(sp *health.Space, now time.Time) *forecastView { return forecast(s.history, sp, now) },
 	}
 	s.feed.reporter = &reporter{feed: s.feed, self: opts.Self, jobs: opts.Jobs}
+	s.verdicts = Verdicts{feed: s.feed, turn: semaphore.NewWeighted(1)}
+	s.upkeep = upkeeper{do: opts.Manage, changeGroup: opts.ChangeGroup, admin: opts.Admin, self: s.feed.self, obey: s.obey, note: s.note}
 	s.register()
 	opts.Registry.NotifyChanges(s.changed)
 	return s, nil
@@ -177,6 +193,7 @@ func (s *Server) Start() error {
 	if s.gate, err = newGate(s.secrets, s.loopback, port); err != nil {
 		return errors.Join(err, s.closeListener())
 	}
+	s.gate.accounts = s.opts.Accounts
 	s.echo = s.routes()
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
@@ -223,7 +240,9 @@ func (s *Server) serve(ctx context.Context) error {
 		if len(s.cert.keyPEM) > 0 {
 			s.opts.Log.Info("the dashboard has made its certificate; compare it when the browser asks", "sha256", fingerprint(&s.cert.Certificate))
 		}
-		served := &servedCert{load: s.reloadCert, now: time.Now, log: s.opts.Log, current: s.cert, checkedAt: time.Now()}
+		files := certFiles{cert: s.opts.CertFile, key: s.opts.KeyFile, dir: s.secrets.dir, names: s.names, log: s.opts.Log}
+		served := &servedCert{load: files.reload, now: time.Now, log: s.opts.Log, current: s.cert, checkedAt: time.Now()}
+		s.feed.reporter.cert.Store(served)
 		s.http.TLSConfig = &tls.Config{GetCertificate: served.get, MinVersion: tls.VersionTLS13}
 	}
 	s.wg.Go(func() {
@@ -248,7 +267,7 @@ func (s *Server) Ready() {
 		s.makeToken()
 		s.secrets.stamp() // That reads them, while the disk works.
 	}
-	s.keepCert(s.cert)
+	keepCert(s.cert, s.secrets.dir(), s.opts.Log)
 	s.loadEvents()
 	if s.opts.HistoryPath != "" {
 		h, err := history.Open(s.opts.HistoryPath)
@@ -300,7 +319,7 @@ func (s *Server) Close() error {
 	}
 	s.telling.Wait()
 	s.wg.Wait()
-	for _, path := range []string{"dash", "health", "health_check", "processes"} {
+	for _, path := range []string{"dash", "health", "health_check", "health_findings", "processes"} {
 		s.opts.Registry.Unregister(path)
 	}
 	if err != nil {

@@ -36,7 +36,7 @@ func (r *report) take(w *Word, now time.Time) error {
 	if w.Client {
 		*r = report{Host: r.Host, Roles: []string{"client"}, Version: r.Version, SinceMs: r.SinceMs, AtMs: r.AtMs, Series: r.Series, Client: r.Client,
 			Tables: firstOf(r.Tables, reportClient), MoreTables: r.MoreTables, JobidVar: r.JobidVar, Events: r.Events, Findings: r.Findings,
-			Stalled: r.Stalled}
+			Stalled: r.Stalled, Expiring: firstOf(r.Expiring, 2)}
 		for i := range r.Findings {
 			if r.Findings[i].Severity == admin.Critical {
 				r.Findings[i].Severity = admin.Warning // one client's trouble is not critical for the file system

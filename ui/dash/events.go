@@ -32,6 +32,7 @@ func (s *Server) getEvents(c echo.Context) error {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
+	w.Header().Set("X-Accel-Buffering", "no") // or nginx would hold the ticks back
 	w.WriteHeader(http.StatusOK)
 	if c.Request().Method == http.MethodHead {
 		return nil
@@ -73,7 +74,7 @@ func (s *Server) stream(r *http.Request, w *echo.Response, sub *subscriber) {
 		case <-r.Context().Done():
 			return
 		case message, ok := <-sub.ticks:
-			if !ok || s.gate.admit(r, forReaders, s.now()) != nil || writeEvent(w, "tick", message) != nil {
+			if _, refused := s.gate.admit(r, forReaders, s.now()); !ok || refused != nil || writeEvent(w, "tick", message) != nil {
 				return
 			}
 		}

@@ -1,20 +1,22 @@
 package dash
 
 import (
+	"context"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
-	"crypto/subtle"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"strings"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/labstack/echo/v4"
+
+	"github.com/strakefs/strake/internal/account"
 )
 
 // Bounds of logins.
@@ -44,6 +46,7 @@ const (
 // gate knows who is logged in. Sessions are in memory: a restart ends them, and so does a new password or token.
 type gate struct {
 	secrets  *secrets
+	accounts func(ctx context.Context, fresh bool) account.Book // may be nil
 	loopback bool
 	cookie   string
 	seal     [32]byte // makes the token of a session from its name
@@ -56,9 +59,10 @@ type gate struct {
 
 // login is one session.
 type login struct {
-	from string
-	ends time.Time
-	csrf string
+	account account.Account // as it was at the login
+	from    string
+	ends    time.Time
+	csrf    string
 	// stamp is that of the secrets at the login.
 	stamp [sha256.Size]byte
 }
@@ -90,70 +94,39 @@ func keyOf(cookie string) string {
 	return string(sum[:])
 }
 
+// cookieOf names the cookie by the port that the browser uses, so that tunnels to several dashboards do not share one.
+func (g *gate) cookieOf(r *http.Request) string {
+	_, text, _ := net.SplitHostPort(r.Host)
+	if port, err := strconv.ParseUint(text, 10, 16); err == nil {
+		return fmt.Sprintf("strake_%d", port)
+	}
+	return g.cookie
+}
+
 // session finds who sent a request; nil when nobody is logged in.
 func (g *gate) session(r *http.Request, now time.Time) *login {
-	c, err := r.Cookie(g.cookie)
+	c, err := r.Cookie(g.cookieOf(r))
 	if err != nil {
 		return nil
 	}
 	g.mu.Lock()
 	l := g.sessions[keyOf(c.Value)]
 	g.mu.Unlock()
-	if l == nil || now.After(l.ends) || l.stamp != g.secrets.stamp() {
+	if l == nil || now.After(l.ends) || !g.isCurrent(r.Context(), l.account, false) {
+		return nil
+	}
+	if l.account == secretHolder() && l.stamp != g.secrets.stamp() {
 		return nil
 	}
 	return l
 }
 
-// bearer reports whether a request carries the token itself, as scripts send it. A wrong one counts as a failed login.
-func (g *gate) bearer(r *http.Request, now time.Time) (bool, error) {
-	token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	if !ok {
-		return false, nil
-	}
-	if !g.secrets.isToken(strings.TrimSpace(token)) { // It cannot be guessed, so others' failures do not lock it out.
-		if wait := g.waits(addressOf(r), now); wait > 0 {
-			return false, tooMany(wait)
-		}
-		g.failed(addressOf(r), now)
-		return false, echo.NewHTTPError(http.StatusUnauthorized, "the token is not the one in "+g.secrets.hint())
-	}
-	return true, nil
-}
-
-// admit lets a request pass, or says why not.
-func (g *gate) admit(r *http.Request, who access, now time.Time) error {
-	if a, ok := askedOf(r.Context()); ok {
-		if who == forAdmins && !a.trusted {
-			return notFromHere()
-		}
-		return nil
-	}
-	if who == forAll || who == forReaders && g.loopback {
-		return nil
-	}
-	ok, err := g.bearer(r, now)
-	if ok || err != nil {
-		return err
-	}
-	l := g.session(r, now)
-	if l == nil {
-		return echo.NewHTTPError(http.StatusUnauthorized, "log in first, with what is in "+g.secrets.hint())
-	}
-	if who == forReaders {
-		return nil
-	}
-	if subtle.ConstantTimeCompare([]byte(r.Header.Get(csrfHeader)), []byte(l.csrf)) != 1 {
-		return echo.NewHTTPError(http.StatusForbidden, "the header "+csrfHeader+" is not that of the session; log in again")
-	}
-	return nil
-}
-
 // enter checks a secret and makes a session; the value is for the cookie.
-func (g *gate) enter(r *http.Request, secret string, now time.Time) (string, *login, error) {
+func (g *gate) enter(r *http.Request, b *loginBody, now time.Time) (_ string, _ *login, err error) {
 	from, stamp := addressOf(r), g.secrets.stamp() // before the check, which takes long enough for a new password to be set
-	if !g.secrets.isToken(secret) {
-		if err := g.checkPassword(from, secret, now); err != nil {
+	who, found := g.byToken(r, b.Secret, now)
+	if !found {
+		if who, err = g.checkPassword(r, b, now); err != nil {
 			return "", nil, err
 		}
 	}
@@ -162,10 +135,12 @@ func (g *gate) enter(r *http.Request, secret string, now time.Time) (string, *lo
 	value := hex.EncodeToString(random[:])
 	mac := hmac.New(sha256.New, g.seal[:])
 	mac.Write(random[:])
-	l := &login{from: from, stamp: stamp, ends: now.Add(sessionTime), csrf: hex.EncodeToString(mac.Sum(nil))}
+	l := &login{account: who, from: from, stamp: stamp, ends: now.Add(sessionTime), csrf: hex.EncodeToString(mac.Sum(nil))}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	delete(g.failures, from)
+	if who == secretHolder() { // A viewer must not be able to clear the count of guesses at other accounts.
+		delete(g.failures, from)
+	}
 	g.sessions[keyOf(value)] = l
 	for len(g.sessions) > sessionsMax {
 		g.dropOldestLocked()
@@ -174,21 +149,29 @@ func (g *gate) enter(r *http.Request, secret string, now time.Time) (string, *lo
 }
 
 // checkPassword is the part of a login that is rationed. The token is not, so nobody can lock it out.
-func (g *gate) checkPassword(from, secret string, now time.Time) error {
+func (g *gate) checkPassword(r *http.Request, b *loginBody, now time.Time) (who account.Account, err error) {
+	from := addressOf(r)
 	if wait := g.waits(from, now); wait > 0 {
-		return tooMany(wait)
+		return who, tooMany(wait)
 	}
 	select {
 	case g.checks <- struct{}{}:
 		defer func() { <-g.checks }()
 	default:
-		return tooMany(time.Second)
+		return who, tooMany(time.Second)
 	}
-	if !g.secrets.isPassword(secret) {
+	right, wrong := false, "that is neither the password nor what is in "+g.secrets.hint()
+	if b.User == "" || b.User == account.SharedName {
+		who, right = secretHolder(), g.secrets.isPassword(b.Secret)
+	} else {
+		who, right = g.book(r.Context(), true).ByPassword(b.User, b.Secret)
+		wrong = "no account has that name and password; accounts are valid on the dashboards of the MDS and its replicas"
+	}
+	if !right {
 		g.failed(from, now)
-		return echo.NewHTTPError(http.StatusUnauthorized, "that is neither the password nor what is in "+g.secrets.hint())
+		return who, echo.NewHTTPError(http.StatusUnauthorized, wrong)
 	}
-	return nil
+	return who, nil
 }
 
 // notFromHere refuses what a dashboard may not ask of other processes.
@@ -208,7 +191,7 @@ func (g *gate) dropOldestLocked() {
 
 // leave ends a session.
 func (g *gate) leave(r *http.Request) {
-	if c, err := r.Cookie(g.cookie); err == nil {
+	if c, err := r.Cookie(g.cookieOf(r)); err == nil {
 		g.mu.Lock()
 		delete(g.sessions, keyOf(c.Value))
 		g.mu.Unlock()
@@ -261,14 +244,6 @@ func (e *errWait) Unwrap() error { return e.HTTPError }
 
 func tooMany(wait time.Duration) error {
 	return &errWait{echo.NewHTTPError(http.StatusTooManyRequests, "too many logins have failed; wait a minute"), wait}
-}
-
-// whoIs names who makes a request, for people who read of changes.
-func whoIs(c echo.Context) string {
-	if a, ok := askedOf(c.Request().Context()); ok && a.by != "" {
-		return a.by
-	}
-	return "admin at " + addressOf(c.Request())
 }
 
 // retryAfter is in seconds what an error asks to wait, 0 for none.

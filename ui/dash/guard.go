@@ -43,6 +43,7 @@ func (s *Server) guard(next echo.HandlerFunc) echo.HandlerFunc {
 		if origins.Check(r) != nil {
 			return echo.NewHTTPError(http.StatusForbidden, "a page of another site has sent this")
 		}
+		c.SetRequest(behindProxy(r, s.opts.Proxies))
 		return next(c)
 	}
 }

@@ -15,6 +15,9 @@ import (
 
 // health checks the file system as this process knows it.
 func (f *feed) health(now time.Time) health.Report {
+	if v := f.cluster.currentVerdict(now); v != nil && f.cluster.denied() {
+		return *v
+	}
 	o := f.overview(now)
 	locks, recovery := f.allLocks(now), f.allRecovery(now)
 	d := health.Details{
@@ -28,6 +31,18 @@ func (f *feed) health(now time.Time) health.Report {
 		Quota:       f.quotas.view(f.registry, now).IDs,
 	}
 	d.FollowerBackups = f.followerBackups(now)
+	for _, n := range f.everybody(now) {
+		if n.origin(now).Stale {
+			continue
+		}
+		if n.Home {
+			d.Upkeep = n.Upkeep
+		}
+		for _, e := range n.Expiring {
+			e.Node = n.node
+			d.Certificates = append(d.Certificates, e)
+		}
+	}
 	for i := range o.Targets {
 		d.Deactivated[o.Targets[i].Name] = deactivated(f.registry, o.Targets[i].Name)
 	}

@@ -61,6 +61,7 @@ func (s *Server) keepHistory(ctx context.Context) {
 			keeps := self.Home || self.follows() && self.Group.Serving
 			if !self.Home {
 				seen = comings{} // Only the leader makes events of what comes and goes.
+				s.verdicts.findings.last.Store(nil)
 			}
 			if !ok || !keeps && s.listener == nil || !s.opts.Registry.Collecting() {
 				continue
@@ -68,8 +69,13 @@ func (s *Server) keepHistory(ctx context.Context) {
 			s.feed.poller.refresh(ctx) // also for health_check, which /metrics has
 			if !keeps {
 				// health_check needs the MDT's report on copies then. Clients are too many to gather all reports.
-				if self := s.feed.self(); (self.Group != nil || slices.Contains(self.Roles, "oss")) && s.feed.poller.critical(now) {
+				if !s.feed.poller.critical(now) {
+					continue
+				}
+				if self.Group != nil || slices.Contains(self.Roles, "oss") {
 					s.feed.cluster.gather(ctx, historyEvery/2, false)
+				} else {
+					s.feed.cluster.askVerdict(ctx)
 				}
 				continue
 			}
@@ -80,6 +86,9 @@ func (s *Server) keepHistory(ctx context.Context) {
 				s.feed.quotas.refresh(ctx)
 			}
 			s.takeDownQuota(now)
+			if self.Home {
+				s.verdicts.findings.count(new(s.feed.health(time.Now())))
+			}
 			if now.Sub(saved) >= historySave {
 				saved = now
 				s.saveHistory()

@@ -23,10 +23,12 @@ import (
 
 // joinRequest is the body of POST /api/v1/cluster/join.
 type joinRequest struct {
-	// Role is oss, client, or mds for a replica.
+	// Role is oss, client, mds for a replica, or host for a replica with OSTs.
 	Role string `json:"role"`
 	// Dir is the data directory or the mount point on the new host.
 	Dir string `json:"dir"`
+	// OSTs are the data directories of the OSTs of role host. Dir is that of its replica.
+	OSTs []string `json:"osts,omitempty"`
 	// Name makes the token good for one node only.
 	Name   string `json:"name,omitempty"`
 	Root   bool   `json:"root,omitempty"`
@@ -42,25 +44,19 @@ const maxTokenSec = 24 * 3600
 
 // check returns the order for the token.
 func (q *joinRequest) check() (*auth.Order, error) {
-	roles := map[string]rpc.Roles{"oss": rpc.RoleOSS, "client": rpc.RoleClient, "mds": rpc.RoleMDS}[q.Role]
+	roles := map[string]rpc.Roles{"oss": rpc.RoleOSS, "client": rpc.RoleClient, "mds": rpc.RoleMDS, "host": rpc.RoleMDS}[q.Role]
 	ttl, err := readAmount("The token's life", q.TTLSec, units.Seconds)
 	ttl = cmp.Or(ttl, new(uint64(3600)))
-	key := config.KeyData
-	if q.Role == "client" {
-		key = config.KeyMount
-	}
-	misspelled := config.CheckNewDir(key, q.Dir, "")
+	misspelled := q.checkDirs()
 	switch _, _, noPort := net.SplitHostPort(q.Listen); {
 	case err != nil:
 		return nil, err
 	case roles == 0:
-		return nil, invalid("role is oss, client or mds")
+		return nil, invalid("role is oss, client, mds or host")
 	case *ttl == 0 || *ttl > maxTokenSec:
 		return nil, invalid("a token from the dashboard lasts from a second to a day; strake token create makes others")
-	case !filepath.IsAbs(q.Dir) || printable(q.Dir) != q.Dir:
-		return nil, invalid("%q is not the absolute path of a directory", q.Dir)
 	case misspelled != nil:
-		return nil, invalid("give the path of one directory, not %q: %v", q.Dir, misspelled)
+		return nil, misspelled
 	case q.Listen != "" && (noPort != nil || printable(q.Listen) != q.Listen || q.Role == "client"):
 		return nil, invalid("%q is not an address for a server: write HOST:PORT or :PORT", q.Listen)
 	case q.Name != "" && auth.CheckName(q.Name) != nil:
@@ -69,13 +65,41 @@ func (q *joinRequest) check() (*auth.Order, error) {
 	return &auth.Order{Verb: auth.VerbToken, Roles: roles, Name: q.Name, Root: q.Root, TTL: time.Duration(*ttl) * time.Second}, nil
 }
 
+func (q *joinRequest) checkDirs() error {
+	if (q.Role == "host") != (len(q.OSTs) > 0) {
+		return invalid("role host, and no other, needs the directories of its OSTs")
+	}
+	key := config.KeyData
+	if q.Role == "client" {
+		key = config.KeyMount
+	}
+	dirs := append([]string{q.Dir}, q.OSTs...)
+	for i, dir := range dirs {
+		if !filepath.IsAbs(dir) || printable(dir) != dir {
+			return invalid("%q is not the absolute path of a directory", dir)
+		}
+		if err := config.CheckNewDir(key, dir, ""); err != nil {
+			return invalid("give the path of one directory, not %q: %v", dir, err)
+		}
+		if slices.Contains(dirs[:i], dir) {
+			return invalid("%s is given twice: each target needs a directory of its own", dir)
+		}
+	}
+	return nil
+}
+
 // command is what the new host runs, less its token.
 func (q *joinRequest) command(fsname string, site *Site) string {
 	before, words := "", []string{"strake"}
 	if q.Service {
 		words = append(words, "service", "install")
 	}
-	switch words = append(words, "--role="+q.Role); q.Role {
+	switch words = append(words, "--role="+strings.Replace(q.Role, "host", "mds,oss", 1)); q.Role {
+	case "host":
+		words = append(words, "--replica", "--data", "mdt="+q.Dir)
+		for _, dir := range q.OSTs {
+			words = append(words, "--data", "ost="+dir)
+		}
 	case "client":
 		before, words = shellLine("mkdir", "-p", q.Dir)+" && ", append(words, "--mount", q.Dir)
 	case "mds":
@@ -107,13 +131,13 @@ func (s *Server) planJoin(c echo.Context, q *joinRequest, p *plan) error {
 		}
 		return nil
 	}
-	p.add("Token for role "+q.Role, "", "valid for "+secondsText(uint64(order.TTL.Seconds())))
+	p.add("Token for role "+order.Roles.String(), "", "valid for "+secondsText(uint64(order.TTL.Seconds())))
 	p.add("Who can join with it", "nobody", cmp.Or(q.Name, "any number of nodes"))
 	if q.Root {
 		p.add("Root on that node", "no access", "root in the file system")
 	}
 	p.Note = "Treat the token as a password. It is shown once."
-	if q.Role == "mds" {
+	if order.Roles == rpc.RoleMDS {
 		p.Note += " It hands over all metadata and the key of the certificate authority. Three replicas survive the loss of one; two survive nothing."
 	} else if q.Role == "client" && !q.Root {
 		p.Note += " Root is squashed, except on a client that joins from a server's IP address: there it keeps root's rights."

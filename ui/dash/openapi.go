@@ -87,6 +87,11 @@ func content(kind string, schema any) map[string]any {
 
 // schemaNames has the names that differ from those of their Go types. Programs that are generated from the description use them.
 var schemaNames = map[string]string{
+	"account.Listed":         "account",
+	"alert.Listed":           "alertDestination",
+	"alert.Destination":      "alertChange",
+	"maintenance.Host":       "maintenanceHost",
+	"maintenance.Window":     "maintenanceWindow",
 	"admin.Affected":         "affected",
 	"admin.Finding":          "finding",
 	"admin.Health":           "health",

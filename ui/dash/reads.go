@@ -8,6 +8,8 @@ import (
 
 	"github.com/labstack/echo/v4"
 	"github.com/strakefs/strake/ui/internal/jsontext"
+
+	"github.com/strakefs/strake/fs/stats"
 )
 
 // fresh sends JSON that must not be cached.
@@ -124,6 +126,8 @@ func (s *Server) register() {
 		}
 		return "healthy"
 	})
+	r.TextFigures("health_findings", "The findings of health by kind and severity, on the process that serves the MDT.",
+		s.verdicts.findings.text, s.verdicts.findings.figures, stats.Metric("strake_health"))
 	r.Command("processes", "Set to anything it answers with version and clock of each process of the file system, as JSON.", s.processes)
 	r.Command("health", "Set to anything it answers with the findings of the file system, as JSON.", func(string) (string, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*viewTimeout)

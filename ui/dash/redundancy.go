@@ -28,6 +28,9 @@ func (f *feed) addRedundancy(o *overview, now time.Time) {
 			}
 		}
 	}
+	if v := f.cluster.currentVerdict(now); copies == nil && v != nil && v.Redundancy != nil {
+		copies = &v.Redundancy.Copies
+	}
 	o.cluster.SetCopies(copies, group)
 	o.Redundancy = o.cluster.Redundancy
 	if o.Redundancy == nil || o.Space == nil {

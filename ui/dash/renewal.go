@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/strakefs/strake/internal/health"
 )
 
 // certCheckEvery is how often a dashboard looks for a renewed certificate.
@@ -32,6 +34,21 @@ func (s *servedCert) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return &s.current.Certificate, nil
+}
+
+// overdue tells health of a certificate that is about to expire. It starts a load, since without visitors nothing else would.
+func (s *servedCert) overdue(now time.Time) []health.Expiry {
+	s.mu.Lock()
+	leaf := s.current.Leaf
+	s.mu.Unlock()
+	overdue := health.Overdue(leaf.NotBefore, leaf.NotAfter, true, now)
+	if len(overdue) == 0 {
+		return nil
+	}
+	if current, due := s.beginLoad(); due {
+		go func() { s.endLoad(s.load(current)) }() // Nobody waits for it, since its disk may hang.
+	}
+	return overdue
 }
 
 func (s *servedCert) beginLoad() (current *ownCert, due bool) {
@@ -62,21 +79,30 @@ func (s *servedCert) endLoad(next *ownCert, err error) {
 	s.current, s.failure = next, ""
 }
 
-// reloadCert is servedCert.load. The dashboard's own certificate is replaced only when it is about to expire, because browsers must be told of each.
-func (s *Server) reloadCert(current *ownCert) (*ownCert, error) {
-	if s.opts.CertFile == "" && time.Until(current.Leaf.NotAfter) > certRenew {
+// certFiles is where a dashboard's certificate comes from.
+type certFiles struct {
+	// cert and key are those of Options. If they are empty, the dashboard has a certificate of its own for names, and keeps it in dir.
+	cert, key string
+	dir       func() string
+	names     []string
+	log       *slog.Logger
+}
+
+// reload is servedCert.load. The dashboard's own certificate is replaced only when it is about to expire, because browsers must be told of each.
+func (f certFiles) reload(current *ownCert) (*ownCert, error) {
+	if f.cert == "" && time.Until(current.Leaf.NotAfter) > certRenew {
 		return current, nil
 	}
-	next, err := certificate(s.opts.CertFile, s.opts.KeyFile, s.secrets.dir(), certNames(s.names))
+	next, err := certificate(f.cert, f.key, f.dir(), certNames(f.names))
 	if err != nil {
 		return nil, err
 	}
-	s.keepCert(next)
+	keepCert(next, f.dir(), f.log)
 	return next, nil
 }
 
-func (s *Server) keepCert(c *ownCert) {
-	if err := c.keep(s.secrets.dir()); err != nil {
-		s.opts.Log.Warn("the dashboard's certificate is not kept: the next start makes another one", "err", err)
+func keepCert(c *ownCert, dir string, log *slog.Logger) {
+	if err := c.keep(dir); err != nil {
+		log.Warn("the dashboard's certificate is not kept: the next start makes another one", "err", err)
 	}
 }

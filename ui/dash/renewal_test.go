@@ -10,9 +10,7 @@ import (
 
 func TestRenewedCertificateIsServed(t *testing.T) {
 	dir := t.TempDir()
-	s := &Server{opts: Options{CertFile: filepath.Join(dir, "crt"), KeyFile: filepath.Join(dir, "key"), Log: slog.New(slog.DiscardHandler)}}
-	s.secrets = new(secrets)
-	s.secrets.path.Store(&dir)
+	files := certFiles{cert: filepath.Join(dir, "crt"), key: filepath.Join(dir, "key"), dir: t.TempDir, log: slog.New(slog.DiscardHandler)}
 	write := func(path string, content []byte) {
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
@@ -23,7 +21,7 @@ func TestRenewedCertificateIsServed(t *testing.T) {
 		t.Fatal(err)
 	}
 	now := time.Now()
-	served := &servedCert{load: s.reloadCert, now: func() time.Time { return now }, log: s.opts.Log, current: first}
+	served := &servedCert{load: files.reload, now: func() time.Time { return now }, log: files.log, current: first}
 	wantName := func(want string) {
 		t.Helper()
 		now = now.Add(certCheckEvery)
@@ -35,9 +33,9 @@ func TestRenewedCertificateIsServed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	write(s.opts.KeyFile, first.keyPEM)
-	write(s.opts.CertFile, certPEM)
+	write(files.key, first.keyPEM)
+	write(files.cert, certPEM)
 	wantName("old")
-	write(s.opts.KeyFile, keyPEM)
+	write(files.key, keyPEM)
 	wantName("new")
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
@@ -42,6 +43,10 @@ type Self struct {
 	Redundancy *redundancy.Status
 	// Backups is nil unless Home, and FollowerBackups is nil unless this is a replica that is not.
 	Backups, FollowerBackups *Backups
+	// Upkeep is zero unless Home.
+	Upkeep health.Upkeep
+	// CertIssued and CertExpires are those of the node's certificate, and zero without TLS.
+	CertIssued, CertExpires time.Time
 	// Dirs are the data directories, by target.
 	Dirs map[string]string
 }
@@ -60,7 +65,9 @@ type report struct {
 	Backups *health.BackupReport `json:"backups,omitempty"`
 	Trash   bool                 `json:"trash,omitempty"` // see keepsTrash
 	// FollowerBackups is Backups for a replica that does not lead.
-	FollowerBackups *Backups `json:"followerBackups,omitempty"`
+	FollowerBackups *Backups        `json:"followerBackups,omitempty"`
+	Upkeep          health.Upkeep   `json:"upkeep,omitzero"`
+	Expiring        []health.Expiry `json:"expiring,omitempty"`
 	// ReplicaDir is the data directory of a follower, which has no target to report it with.
 	ReplicaDir string `json:"replicaDir,omitempty"`
 
@@ -93,6 +100,7 @@ type reporter struct {
 	feed *feed
 	self func() (Self, bool)
 	jobs func() []JobFigures
+	cert atomic.Pointer[servedCert] // nil on loopback
 
 	mu   sync.Mutex
 	last *report   // replaced, never changed; guarded by mu
@@ -132,7 +140,11 @@ func (r *reporter) make(self *Self, now time.Time) *report {
 	f := r.feed
 	v := &report{Host: self.Host, Roles: self.Roles, Version: self.Version, SinceMs: unixMilli(self.Started), AtMs: now.UnixMilli(), Home: self.Home,
 		Group: self.Group, Backups: f.ownBackups(self), Trash: self.Home && f.keepsTrash(), Series: f.meansSince(r.before.at)}
-	v.FollowerBackups = self.FollowerBackups
+	v.FollowerBackups, v.Upkeep = self.FollowerBackups, self.Upkeep
+	v.Expiring = health.Overdue(self.CertIssued, self.CertExpires, false, now)
+	if cert := r.cert.Load(); cert != nil {
+		v.Expiring = append(v.Expiring, cert.overdue(now)...)
+	}
 	m := meters{at: now, counts: map[string]float64{}, times: map[string]stats.HistogramSnapshot{}}
 	tree := readTree(f.registry)
 	if self.Group != nil && !self.Home { // A follower has the parameters of its backups, and no MDT.

@@ -43,6 +43,15 @@ func (s *Server) api() []route {
 		changeRoute(s.atLeader, post, "/cluster/backup", "Backs the MDT up into a directory on the host that serves it.", s.planBackup),
 		changeRoute(s.atLeader, post, "/cluster/scrub", "Starts or stops the scrub of a target, or of all.", s.planScrub),
 		changeRoute(s.atLeader, post, "/cluster/rebalance", "Starts or stops a rebalance.", s.planRebalance),
+		changeRoute(s.atLeader, post, "/cluster/maintenance", "Puts a host into maintenance, or takes it back.", s.upkeep.planMaintenance),
+		changeRoute(s.atLeader, post, "/cluster/replica", "Moves the lead to a replica, or removes one.", s.upkeep.planReplica),
+		changeRoute(s.atLeader, post, "/cluster/token/revoke", "Withdraws a token with which nodes join.", s.upkeep.planTokenRevocation),
+		changeRoute(s.atLeader, post, "/cluster/alert", "Adds a destination for alerts.", s.upkeep.planAlert),
+		changeRoute(s.atLeader, post, "/cluster/alert/test", "Sends a test message to a destination.", s.upkeep.planAlertTest),
+		changeRoute(s.atLeader, post, "/cluster/alert/remove", "Removes a destination for alerts.", s.upkeep.planAlertRemoval),
+		changeRoute(s.atLeader, post, "/cluster/user", "Adds an account.", s.upkeep.planAccount),
+		changeRoute(s.atLeader, post, "/cluster/user/secret", "Gives an account a new password or token.", s.upkeep.planAccountSecret),
+		changeRoute(s.atLeader, post, "/cluster/user/remove", "Removes an account.", s.upkeep.planAccountRemoval),
 		{get, "/trash", forAdmins, s.atLeader(s.getTrash), "What was removed, newest first.", []string{"path", "contents", "after"}, nil, trashView{}},
 		changeRoute(s.atLeader, post, "/trash/restore", "Restores an entry of the trash with its contents.", s.planRestore),
 		changeRoute(s.atLeader, post, "/trash/empty", "Purges an entry of the trash with its contents, or all.", s.planPurge),
@@ -87,7 +96,7 @@ func (s *Server) routes() *echo.Echo {
 	add(http.MethodGet, "/healthz", forAll, func(c echo.Context) error { return c.String(http.StatusOK, "ok\n") })
 	add(http.MethodGet, "/readyz", forAll, s.ready)
 	if s.opts.Metrics != nil {
-		add(http.MethodGet, "/metrics", forReaders, echo.WrapHandler(s.opts.Metrics))
+		add(http.MethodGet, "/metrics", forReaders, s.verdicts.counted(s.opts.Metrics))
 	}
 	for _, r := range s.api() {
 		add(r.method, "/api/v1"+r.path, r.who, r.checked())
@@ -98,9 +107,11 @@ func (s *Server) routes() *echo.Echo {
 // admitted lets those use a route who may.
 func (s *Server) admitted(who access, next echo.HandlerFunc) echo.HandlerFunc {
 	return func(c echo.Context) error {
-		if err := s.gate.admit(c.Request(), who, s.now()); err != nil {
+		visitor, err := s.gate.admit(c.Request(), who, s.now())
+		if err != nil {
 			return err
 		}
+		c.Set(visitorKey, visitor.Name)
 		return next(c)
 	}
 }

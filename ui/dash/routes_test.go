@@ -221,7 +221,7 @@ func TestFiguresAgree(t *testing.T) {
 		} else if a.Text == nil || *a.Text != e.Text() {
 			t.Errorf("%s: registry %q, stats %v", e.Path, e.Text(), a.Text)
 		}
-		if e.Metric == "" {
+		if e.Metric == "" || e.Kind == stats.KindRows { // Rows have a metric for each figure.
 			return nil
 		}
 		var labels []string

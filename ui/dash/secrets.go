@@ -1,7 +1,6 @@
 package dash
 
 import (
-	"crypto/pbkdf2"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
@@ -10,12 +9,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 
+	"github.com/strakefs/strake/internal/account"
 	"github.com/strakefs/strake/internal/atomicfile"
 )
 
@@ -25,14 +24,6 @@ const (
 	TokenFile = "admin.token"
 	// PasswordFile holds "pbkdf2-sha256 <rounds> <salt> <key>", the last two in hexadecimal digits. `strake passwd` makes it.
 	PasswordFile = "admin.password"
-)
-
-const (
-	// passwordRounds is what OWASP's cheat sheet of 2023 asks for PBKDF2 with SHA-256; roundsMax is what is believed of a file.
-	passwordRounds = 600_000
-	roundsMax      = 10_000_000
-	passwordLeast  = 8
-	passwordMost   = 1024
 )
 
 // secrets are in a folder. They are read at each use, so that a new password counts at once.
@@ -118,32 +109,16 @@ func (s *secrets) isToken(secret string) bool {
 }
 
 func (s *secrets) isPassword(secret string) bool {
-	parts := strings.Fields(s.read(PasswordFile))
-	if len(parts) != 4 || parts[0] != "pbkdf2-sha256" || len(secret) > passwordMost {
-		return false
-	}
-	rounds, err := strconv.Atoi(parts[1])
-	salt, saltErr := hex.DecodeString(parts[2])
-	want, keyErr := hex.DecodeString(parts[3])
-	if errors.Join(err, saltErr, keyErr) != nil || rounds < 1 || rounds > roundsMax || len(want) != sha256.Size {
-		return false
-	}
-	key, err := pbkdf2.Key(sha256.New, secret, salt, rounds, len(want))
-	return err == nil && subtle.ConstantTimeCompare(key, want) == 1
+	return account.IsPassword(s.read(PasswordFile), secret)
 }
 
 // SetPassword makes a password that the dashboard takes beside the token in the data folder dir. It replaces the last one whole, and ends all sessions.
 func SetPassword(dir, password string) error {
-	if len(password) < passwordLeast || len(password) > passwordMost {
-		return fmt.Errorf("a password has %d to %d bytes", passwordLeast, passwordMost)
-	}
-	var salt [16]byte
-	rand.Read(salt[:])
-	key, err := pbkdf2.Key(sha256.New, password, salt[:], passwordRounds, sha256.Size)
+	hash, err := account.HashPassword(password)
 	if err != nil {
 		return err
 	}
-	return writeForServer(filepath.Join(dir, PasswordFile), fmt.Appendf(nil, "pbkdf2-sha256 %d %x %x\n", passwordRounds, salt, key))
+	return writeForServer(filepath.Join(dir, PasswordFile), []byte(hash+"\n"))
 }
 
 // writeForServer replaces a file by one of mode 0600. Root gives it to the directory's owner, as whom the server runs.

@@ -63,6 +63,7 @@ type siteView struct {
 	// Backup and Rebalance are the last orders, with "state" and, after a failure, "error".
 	Backup    map[string]string `json:"backup"`
 	Rebalance map[string]string `json:"rebalance"`
+	upkeepView
 }
 
 const maxSiteClients = 1000
@@ -111,6 +112,9 @@ func (s *Server) getCluster(c echo.Context) error {
 		v.Settings[one.key] = s.number(one.pattern)
 	}
 	if v.Nodemaps, err = s.opts.Admin.Nodemaps(nil); err != nil {
+		return err
+	}
+	if v.upkeepView, err = s.upkeep.view(c); err != nil {
 		return err
 	}
 	return fresh(c, v)

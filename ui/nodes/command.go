@@ -89,7 +89,7 @@ func NewTokenCommand() *cobra.Command {
 	f.Var(units.NewDurationFlag(&q.TTL, time.Hour), "ttl", "how long nodes can join with it")
 	f.BoolVar(&q.Root, "root", false, "root on the client is root in the file system")
 	f.StringVar(&q.Name, "name", "", "for one node only, which gets this `name`")
-	return group("token", "make tokens with which nodes join", h, create)
+	return group("token", "make tokens with which nodes join", h, create, newTokenList(h), newTokenRevoke(h))
 }
 
 // NewNodeCommand returns strake node.

@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/ui/internal/manage"
 	"github.com/strakefs/strake/ui/param"
 )
 
@@ -75,10 +76,33 @@ func (h *home) isData(dir string) bool {
 
 // order gives an order to the one process that fits.
 func (h *home) order(ctx context.Context, q auth.Order) (out auth.Outcome, err error) {
+	err = h.atSocket(ctx, func(socket string) error {
+		out, err = order(ctx, socket, q)
+		return err
+	})
+	return out, err
+}
+
+// manage makes a request of the one process that fits.
+func (h *home) manage(ctx context.Context, q manage.Request) (r manage.Reply, err error) {
+	err = h.atSocket(ctx, func(socket string) error {
+		p, err := dial(ctx, socket)
+		if err != nil {
+			return err
+		}
+		defer p.Close()
+		r, err = p.Manage(q)
+		return err
+	})
+	return r, err
+}
+
+// atSocket calls ask with the socket of the one process that fits, and again while that starts.
+func (h *home) atSocket(ctx context.Context, ask func(socket string) error) (err error) {
 	for began := time.Now(); ; {
 		switch found := h.sockets(ctx); {
 		case len(found) == 1:
-			out, err = order(ctx, found[0], q)
+			err = ask(found[0])
 		case len(found) > 1:
 			err = fmt.Errorf("%d processes of this host have an MGS (%s): say which with --data, --fsname or --sock", len(found), strings.Join(found, ", "))
 		case h.data != "":
@@ -89,23 +113,31 @@ func (h *home) order(ctx context.Context, q auth.Order) (out auth.Outcome, err e
 		waited := time.Since(began)
 		again := errors.Is(err, errNoHome) && waited < appearTime || status.Of(err) == status.NotConnected && waited < startTime
 		if !again {
-			return out, err
+			return err
 		}
 		select {
 		case <-time.After(50 * time.Millisecond): // A process that is not there yet cannot say when it is.
 		case <-ctx.Done():
-			return out, ctx.Err()
+			return ctx.Err()
 		}
 	}
 }
 
-func order(ctx context.Context, socket string, q auth.Order) (auth.Outcome, error) {
+func dial(ctx context.Context, socket string) (*param.Process, error) {
 	p, err := param.Dial(ctx, socket)
 	if err != nil {
-		return auth.Outcome{}, fmt.Errorf("%s: %w: %w", socket, err, errNoHome)
+		return nil, fmt.Errorf("%s: %w: %w", socket, err, errNoHome)
+	}
+	p.Patience = startTime
+	return p, nil
+}
+
+func order(ctx context.Context, socket string, q auth.Order) (auth.Outcome, error) {
+	p, err := dial(ctx, socket)
+	if err != nil {
+		return auth.Outcome{}, err
 	}
 	defer p.Close()
-	p.Patience = startTime
 	return p.Order(q)
 }
 

@@ -14,19 +14,24 @@ const opOrder = "order"
 // Order gives an order to the authority in the process, and returns when what it changes is on disk. While the process starts the error has kind
 // status.NotConnected.
 func (p *Process) Order(q auth.Order) (out auth.Outcome, err error) {
-	b, err := json.Marshal(q)
+	err = p.exchange(opOrder, q, &out)
+	return out, err
+}
+
+// exchange makes a request whose value and whose one answer are JSON.
+func (p *Process) exchange(op string, in, out any) error {
+	b, err := json.Marshal(in)
 	if err != nil {
-		return out, err
+		return err
 	}
-	nodes, err := p.ask(request{Op: opOrder, Value: string(b)})
+	nodes, err := p.ask(request{Op: op, Value: string(b)})
 	if err != nil {
-		return out, err
+		return err
 	}
 	if len(nodes) != 1 {
-		return out, status.Errorf(status.Protocol, "%s: %d answers to an order", p.Path, len(nodes))
+		return status.Errorf(status.Protocol, "%s: %d answers to an order", p.Path, len(nodes))
 	}
-	err = json.Unmarshal([]byte(nodes[0].Text), &out)
-	return out, err
+	return json.Unmarshal([]byte(nodes[0].Text), out)
 }
 
 // order answers one.
@@ -44,6 +49,10 @@ func (t *talk) order(q *request) error {
 		return t.end(status.Of(err), err, 0)
 	}
 	t.trail.Order(&order, out.Nodes)
+	return t.endWithJSON(out)
+}
+
+func (t *talk) endWithJSON(out any) error {
 	b, err := json.Marshal(out)
 	if err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/ui/internal/manage"
 )
 
 // Options of a server.
@@ -36,6 +37,8 @@ type Options struct {
 	Data []string
 	// Obey gives an order to the authority; nil in a process that hosts no MGS. It may wait for the disk and for other servers.
 	Obey func(ctx context.Context, q *auth.Order) (auth.Outcome, error)
+	// Manage carries out a request about accounts, alerts or maintenance; nil as Obey is.
+	Manage func(ctx context.Context, q manage.Request) (manage.Reply, error)
 	// Tunnel connects to the MGS and the targets inside this process, for a tool; nil in a process that hosts no MGS.
 	Tunnel func(ctx context.Context) (net.Conn, error)
 	// Group is nil in a process that hosts no MGS.

@@ -115,6 +115,8 @@ func (t *talk) one() error {
 		return t.pool(&q)
 	case opOrder:
 		return t.order(&q)
+	case opManage:
+		return t.manage(&q)
 	case opTunnel:
 		return t.tunnel()
 	}

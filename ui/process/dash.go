@@ -30,9 +30,11 @@ func (p *Process) startDash() error {
 		Cluster: v.view, Metrics: metrics.Handler(p.stats, p.log), Locks: p.contended, Paths: p.paths,
 		Recovery: p.recovery, Jobs: p.jobs, Quota: p.quota(), Grace: p.grace, SetQuota: p.setQuota(), QuotaOf: p.limitsOf, Browse: p.browse(),
 	}
+	o.Proxies = p.cfg.HTTPProxies
 	if p.cfg.HostMGS {
 		o.Permanent, o.Admin = p.setPermanent, dashAdmin{p}
 		o.AdminJobs = &p.adminJobs
+		o.Manage, o.Accounts, o.ChangeGroup = p.manage, p.accounts, group{p}.Change
 	}
 	if len(p.cfg.Targets) > 0 {
 		o.Offline = p.isOffline

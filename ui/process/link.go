@@ -110,9 +110,11 @@ func (p *Process) self() (dash.Self, bool) {
 	s := dash.Self{Host: host, FSName: p.cfg.FSName, Version: p.version, Started: p.started, Home: p.cfg.HostMGS && n.HasMDT()}
 	if s.Dirs = n.DataDirs(); s.Home {
 		s.Redundancy, s.Backups = new(n.Redundancy()), backupsOf(n.BackupStatus())
+		s.Upkeep = p.upkeep(n)
 	} else if p.cfg.HostMGS {
 		s.FollowerBackups = backupsOf(n.BackupStatus())
 	}
+	s.CertIssued, s.CertExpires = n.Certificate()
 	name := n.FirstTarget()
 	if p.cfg.HostMGS {
 		g := n.Replicas()

@@ -23,7 +23,7 @@ func (p *Process) startParam() {
 	}
 	if p.cfg.HostMGS {
 		o.Permanent, o.Pool, o.Tunnel = p.setPermanent, p.changePool, p.tunnel
-		o.Obey, o.Group = p.obey, group{p}
+		o.Obey, o.Manage, o.Group = p.obey, p.manage, group{p}
 	}
 	for _, t := range p.cfg.Targets {
 		o.Data = append(o.Data, p.prober.Resolved(t.Dir))

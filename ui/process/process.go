@@ -25,6 +25,7 @@ import (
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/dash"
+	"github.com/strakefs/strake/ui/internal/manage"
 	"github.com/strakefs/strake/ui/internal/owners"
 	"github.com/strakefs/strake/ui/metrics"
 	"github.com/strakefs/strake/ui/param"
@@ -49,6 +50,8 @@ type Process struct {
 	gone    chan struct{}            // closed when every mount is gone
 	hasNode chan struct{}            // closed when node is set
 	prober  disks.Prober
+
+	manager atomic.Pointer[manage.Manager] // nil unless the process hosts the MGS and has started
 
 	adminJobs admin.Jobs // filled by the node, and used by the dashboard
 }
@@ -103,7 +106,7 @@ func (p *Process) start(ctx context.Context) error {
 	p.startParam()
 	node, err := server.Start(ctx, server.Options{
 		Config: p.cfg, Log: p.log, Stats: p.stats, FailPoints: fails, Answer: p.answer, StateDir: disks.StateDir(),
-		AdminJobs: &p.adminJobs,
+		AdminJobs: &p.adminJobs, Verdict: p.dash.Verdicts().Public,
 	})
 	if err != nil {
 		return err
@@ -116,6 +119,7 @@ func (p *Process) start(ctx context.Context) error {
 		p.serveFollowers(node)
 		p.registerGroup(node)
 		p.registerRedundancy(node)
+		p.startManager(node)
 	}
 	if err := p.startSampler(); err != nil {
 		return err
@@ -256,6 +260,9 @@ func (p *Process) Stop(ctx context.Context, guard mountpoint.Guard) error {
 
 func (p *Process) stop(ctx context.Context, guardOf func(dir string) mountpoint.Guard) error {
 	errs := []error{p.closeParam(ctx)}
+	if m := p.manager.Load(); m != nil {
+		m.Close()
+	}
 	if p.dash != nil {
 		p.dash.Leave()
 	}

@@ -16,6 +16,8 @@ export interface Field {
   /** Any number of the options can be chosen. The value has commas between them. */
   many?: boolean
   placeholder?: string
+  /** What is typed is not shown, and is sent with its spaces. */
+  secret?: boolean
   wide?: boolean
 }
 
@@ -53,9 +55,10 @@ export function ChangeButton({ change, children }: { change: Change; children: s
 }
 
 export function SessionButton() {
-  const loggedIn = useStore(session)?.loggedIn
+  const who = useStore(session)
+  const loggedIn = who?.loggedIn
   const logOut = (): Promise<void> => send<Session>('DELETE', api('session')).then((s) => session.set(s), readSession)
-  return <button type="button" class="session" onClick={loggedIn ? logOut : () => open.set('login')}>{loggedIn ? 'Log out' : 'Log in'}</button>
+  return <button type="button" class="session" title={loggedIn ? `${who.user}, ${who.role}` : undefined} onClick={loggedIn ? logOut : () => open.set('login')}>{loggedIn ? 'Log out' : 'Log in'}</button>
 }
 
 /** On any dashboard but that of the MDS, says what a login is good for. */
@@ -122,14 +125,18 @@ function Form({ title, action, submit, cancel, children }: FormProps) {
 
 export function Login({ cancel }: { cancel?: () => void }) {
   const submit: FormProps['submit'] = async (value) => {
-    session.set(await send<Session>('POST', api('session'), { secret: value('secret') }))
+    session.set(await send<Session>('POST', api('session'), { user: value('user').trim(), secret: value('secret') }))
     if (open.value === 'login') close()
   }
   return (
-    <Form title="Log in as administrator" action="Log in" submit={submit} cancel={cancel}>
+    <Form title="Log in" action="Log in" submit={submit} cancel={cancel}>
       <p class="muted">
-        The token is in <code>{session.value?.hint}</code>. A password is set with <code>strake passwd</code>.
+        <code>strake user add</code> makes accounts. Without one, give the token in <code>{session.value?.hint}</code> or the password of <code>strake passwd</code>.
       </p>
+      <label>
+        Account
+        <input name="user" autocomplete="username" placeholder="none" spellcheck={false} />
+      </label>
       <label>
         Password or token
         <input name="secret" type="password" autocomplete="current-password" required />
@@ -180,10 +187,11 @@ function Confirmation({ plan: { words, changes = [], command } }: { plan: Plan }
 function Input({ field: f }: { field: Field }) {
   const [value, setValue] = useState(f.value)
   const bound = { name: f.name, value, onInput: (e: Event) => setValue((e.target as HTMLInputElement).value) }
+  const typed = f.secret ? <input {...bound} type="password" autocomplete="new-password" /> : <input {...bound} placeholder={f.placeholder} autocomplete="off" spellcheck={false} />
   return (
     <label class={f.wide ? 'wide' : undefined}>
       {f.label}
-      {f.options ? <select {...bound}>{Object.entries(f.options).map(([v, word]) => <option value={v}>{word}</option>)}</select> : <input {...bound} placeholder={f.placeholder} autocomplete="off" spellcheck={false} />}
+      {f.options ? <select {...bound}>{Object.entries(f.options).map(([v, word]) => <option value={v}>{word}</option>)}</select> : typed}
     </label>
   )
 }

@@ -15,9 +15,41 @@ export interface About {
   targets?: Targets
 }
 
+export interface Account {
+  has_password: boolean
+  has_token: boolean
+  name: string
+  role: 'viewer' | 'admin'
+}
+
+export interface AccountChange {
+  name: string
+  password?: string
+  role?: 'viewer' | 'admin'
+  token?: boolean
+}
+
 export interface Affected {
   name: string
   title: string
+}
+
+export interface AlertChange {
+  from?: string
+  mail?: string
+  name: string
+  password?: string
+  smtp?: string
+  user?: string
+  webhook?: string
+}
+
+export interface AlertDestination {
+  kind: 'webhook' | 'mail'
+  name: string
+  problem?: string
+  to: string
+  waiting: number
 }
 
 export interface AwayOST {
@@ -43,6 +75,10 @@ export interface Busiest {
   meanNs: number
   op: string
   perSec: number
+}
+
+export interface ByName {
+  name: string
 }
 
 export interface Changed {
@@ -180,6 +216,8 @@ export interface Files {
 
 export interface Finding {
   effects?: Finding[]
+  held?: boolean
+  kind?: string
   remedy: string
   subject: string
   targets?: Affected[]
@@ -383,6 +421,7 @@ export interface JoinRequest {
   dir: string
   listen?: string
   name?: string
+  osts?: string[]
   role: string
   root?: boolean
   service?: boolean
@@ -405,6 +444,16 @@ export interface JoinedNode {
 export interface LimitChange {
   hard: number | string
   soft: number | string
+}
+
+export interface ListedToken {
+  by?: string
+  expires: string
+  id: string
+  joined?: string[]
+  name?: string
+  roles: string
+  root: boolean
 }
 
 export interface LockCancel {
@@ -456,6 +505,7 @@ export interface Locks {
 
 export interface LoginBody {
   secret: string
+  user?: string
 }
 
 export interface Machine {
@@ -464,6 +514,28 @@ export interface Machine {
   loadMilli?: number
   memoryTotalBytes?: number
   memoryUsedBytes?: number
+}
+
+export interface MaintenanceChange {
+  action: 'enter' | 'leave'
+  forSec?: number | string
+  host: string
+}
+
+export interface MaintenanceHost {
+  name: string
+  osts?: string[]
+  replicas?: string[]
+}
+
+export interface MaintenanceWindow {
+  by: string
+  expected?: string[]
+  name: string
+  osts?: string[]
+  replicas?: string[]
+  since: string
+  until: string
 }
 
 export interface Margin {
@@ -817,6 +889,11 @@ export interface Replica {
   tone: Tone
 }
 
+export interface ReplicaChange {
+  action: 'transfer' | 'remove'
+  node: string
+}
+
 export interface Restoration {
   id: string
   to?: string
@@ -851,6 +928,8 @@ export interface Session {
   loggedIn: boolean
   loginToRead: boolean
   ownNodeOnly?: boolean
+  role?: 'viewer' | 'admin'
+  user?: string
 }
 
 export interface Setting {
@@ -866,9 +945,12 @@ export interface SettingsChange {
 }
 
 export interface Site {
+  accounts?: Account[]
+  alerts?: AlertDestination[]
   atMs: number
   backup: Record<string, string>
   backups: Backups
+  maintenance?: MaintenanceWindow
   nodemaps: Record<string, Record<string, string>>
   nodemapsActive: boolean
   nodes: JoinedNode[]
@@ -876,6 +958,7 @@ export interface Site {
   processes: Process[]
   rebalance: Record<string, string>
   settings: Record<string, number>
+  tokens?: ListedToken[]
 }
 
 export interface SiteTarget {
@@ -1058,6 +1141,13 @@ export interface TrashEntry {
 export interface TrashSettings {
   enabled?: number | string
   maxAgeSec?: number | string
+}
+
+export interface Upkeep {
+  accounts?: Account[]
+  alerts?: AlertDestination[]
+  maintenance?: MaintenanceWindow
+  tokens?: ListedToken[]
 }
 
 export interface Writeback {

@@ -2,14 +2,14 @@ import { edited, preview, type Change, type Field } from '../components/dialog'
 import { exactSeconds } from '../lib/format'
 import type { Backups, JoinedNode, Site, SiteTarget } from '../lib/types'
 
-const order = (title: string, path: string, body: object, method = 'POST'): Change => ({ title, plan: () => preview(method, 'cluster/' + path, body) })
+export const order = (title: string, path: string, body: object, method = 'POST'): Change => ({ title, plan: () => preview(method, 'cluster/' + path, body) })
 
 /** A change whose fields are the keys of its request. */
-const form = (title: string, help: string, path: string, fields: Field[], fixed = {}): Change => ({
+export const form = (title: string, help: string, path: string, fields: Field[], fixed = {}): Change => ({
   title,
   help,
   fields,
-  plan: (value) => preview('POST', 'cluster/' + path, { ...fixed, ...Object.fromEntries(fields.map((f) => [f.name, value(f.name).trim()])) }),
+  plan: (value) => preview('POST', 'cluster/' + path, { ...fixed, ...Object.fromEntries(fields.map((f) => [f.name, f.secret ? value(f.name) : value(f.name).trim()])) }),
 })
 
 /** A change that sends only the fields that were edited. */

@@ -1,10 +1,11 @@
-import { useRef, useState } from 'preact/hooks'
+import { Paste } from '../components/command'
 import { preview, type Change, type Field } from '../components/dialog'
 import { Status } from '../components/status'
 import { api, send, useAnswer } from '../lib/api'
 import type { Process, Site } from '../lib/types'
 
 const roles = {
+  host: { title: 'Add a host', dir: '/srv/strake/mdt', help: 'A host has a replica of the MDT and an OST on each further disk, in one service. Have three in all.' },
   oss: { title: 'Add an OSS', dir: '/srv/strake/ost', help: 'An OSS stores the data of files. Its directory must be empty or absent, on the disk that it is to use. For more disks, add a --data for each to the command.' },
   client: { title: 'Add a client', dir: '/mnt/strake', help: "A client mounts the file system. If it joins from a server's IP address, it has root's rights whatever you choose here." },
   mds: { title: 'Add a replica', dir: '/srv/strake/mdt', help: 'A replica keeps a copy of the metadata. Have three in all, on three hosts.' },
@@ -20,33 +21,31 @@ export function join(role: Role): Change {
     title,
     help,
     fields: [
-      { name: 'dir', label: role === 'client' ? 'Mount point' : 'Data directory', value: dir, wide: true },
+      { name: 'dir', label: role === 'client' ? 'Mount point' : role === 'host' ? 'Directory of the replica' : 'Data directory', value: dir, wide: true },
+      ...(role === 'host' ? [{ name: 'osts', label: 'Directories of the OSTs, with commas between', value: '/srv/strake/disk1/ost, /srv/strake/disk2/ost', wide: true }] : []),
       { name: 'name', label: 'Name, for one node only', value: '', placeholder: 'any number of nodes' },
-      { name: 'ttl', label: 'The token lasts', value: role === 'mds' ? '15m' : '1h' },
+      { name: 'ttl', label: 'The token lasts', value: role === 'mds' || role === 'host' ? '15m' : '1h' },
       own,
-      { name: 'service', label: 'It runs', value: '', options: { '': 'in the terminal', yes: 'as a systemd service' } },
+      { name: 'service', label: 'It runs', value: role === 'host' ? 'yes' : '', options: { '': 'in the terminal', yes: 'as a systemd service' } },
     ],
     async plan(value) {
       const before = await send<Site>('GET', api('cluster'))
       const typed = (name: string): string => value(name).trim()
-      const body = { role, dir: typed('dir'), name: typed('name'), ttlSec: typed('ttl'), listen: typed('listen'), root: !!value('root'), service: !!value('service') }
-      return preview('POST', 'cluster/join', body, (done) => <Arrival command={done!.paste!} role={role} before={before.processes} />)
+      const osts = typed('osts').split(',').map((dir) => dir.trim()).filter(Boolean)
+      const body = { role, osts, dir: typed('dir'), name: typed('name'), ttlSec: typed('ttl'), listen: typed('listen'), root: !!value('root'), service: !!value('service') }
+      return preview('POST', 'cluster/join', body, (done) => <Arrival command={done!.paste!} role={role === 'host' ? 'mds' : role} before={before.processes} />)
     },
   }
 }
 
 /** The command to paste, and the processes of its role that have come since. */
-function Arrival({ command, role, before }: { command: string; role: Role; before: Process[] }) {
+function Arrival({ command, role, before }: { command: string; role: string; before: Process[] }) {
   const now = useAnswer<Site>(api('cluster'), 1000).answer?.processes ?? []
   const arrived = now.filter((p) => p.sinceMs && !p.down && p.roles.includes(role) && !before.some((b) => !b.down && (b.node === p.node || (b.address && b.address === p.address))))
-  const [copied, setCopied] = useState(false)
-  const text = useRef<HTMLPreElement>(null)
-  const copy = (): Promise<void> => navigator.clipboard.writeText(command).then(() => setCopied(true), () => getSelection()!.selectAllChildren(text.current!))
   return (
     <>
       <p>Run this as root on the new host, with strake installed:</p>
-      <pre class="paste" ref={text}>{command}</pre>
-      <button type="button" onClick={copy}>{copied ? 'Copied' : 'Copy'}</button>
+      <Paste text={command} />
       <div class="arrival" role="status">
         {arrived.length === 0 && <Status look="busy" word="Waiting for it to join…" />}
         {arrived.map((p) => <Status look="ok" word={`${p.node} has arrived.`} />)}

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from 'preact'
 import { Bar } from '../components/bar'
-import { ChangeButton, type Change } from '../components/dialog'
+import type { Change } from '../components/dialog'
 import { Panel, Waiting } from '../components/panel'
 import { Status } from '../components/status'
 import { buttons, state, Table, text, type Column } from '../components/table'
@@ -10,9 +10,10 @@ import { live } from '../lib/feed'
 import { age, bytes, duration, fullness, moment, plural } from '../lib/format'
 import { address } from '../lib/route'
 import { useStore } from '../lib/store'
-import type { JoinedNode, Process, Site, SiteTarget, Tone } from '../lib/types'
+import type { Group, JoinedNode, Process, Site, SiteTarget, Tone } from '../lib/types'
 import * as change from './cluster-changes'
 import { join } from './cluster-join'
+import { actions, enterMaintenance, leaveMaintenance, replicaChanges, swapDisk, Upkeep } from './cluster-upkeep'
 import { FirstSteps } from './first-steps'
 
 /** Hosts that only mount are drawn up to this number; the Clients page has all. */
@@ -20,9 +21,9 @@ const clientHosts = 12
 
 const nodeTones: Record<string, Tone> = { valid: 'ok', expired: 'warn', revoked: 'idle' }
 
-const actions = (changes: Record<string, Change>) => <span class="actions">{Object.entries(changes).map(([word, c]) => <ChangeButton key={word} change={c}>{word}</ChangeButton>)}</span>
-
-function TargetBox({ target: t }: { target: SiteTarget }) {
+function TargetBox({ process, target: t }: { process: Process; target: SiteTarget }) {
+  const changes = Object.fromEntries(t.actions.map((a) => [change.ostWords[a], change.ostOrder(t.name, a)]))
+  if (t.dir && !process.down) changes['Swap disk'] = swapDisk(process, t)
   return (
     <li class={`target target-${t.tone}`} aria-label={t.name}>
       <div class="spread">
@@ -32,24 +33,29 @@ function TargetBox({ target: t }: { target: SiteTarget }) {
       <p class="target-dir">{t.dir ?? 'directory not known'}</p>
       {t.space && <><Bar share={fullness(t.space)} /><p class="muted num">{bytes(t.space.availBytes)} left of {bytes(t.space.totalBytes)}</p></>}
       {t.detail && <p>{t.detail}</p>}
-      {t.actions.length > 0 && actions(Object.fromEntries(t.actions.map((a) => [change.ostWords[a], change.ostOrder(t.name, a)])))}
+      {Object.keys(changes).length > 0 && actions(changes)}
     </li>
   )
 }
 
-function Host({ name, processes }: { name: string; processes: Process[] }) {
+function Host({ name, processes, group }: { name: string; processes: Process[]; group: Group | undefined }) {
+  const replicaOf = (p: Process): string | undefined => group?.replicas.find((r) => r.address === p.address)?.node
   const boxes = processes.reduce((n, p) => n + Math.max(p.targets.length, 1), 0)
   return (
     <section class={boxes > 2 ? 'host wide' : 'host'} aria-label={`Host ${name}`}>
-      <h3 class="wide">{name}</h3>
+      <div class="host-head wide">
+        <h3>{name}</h3>
+        {processes.some((p) => p.targets.length > 0) && actions({ Maintenance: enterMaintenance(name) })}
+      </div>
       {processes.map((p) => (
-        <div key={p.node} class={p.targets.length > 1 ? 'process wide' : 'process'}>
+        <div key={p.node} data-replica={replicaOf(p)} class={p.targets.length > 1 ? 'process wide' : 'process'}>
           <div class="process-head">
             {p.roles.map((role) => <span class="role">{role}</span>)}
-            <span class="muted">{[p.address, p.mount].filter(Boolean).join(' · ')}</span>
+            <span class="muted">{[replicaOf(p), p.address, p.mount].filter(Boolean).join(' · ')}</span>
             {p.down && <Status look="bad" word="down" />}
+            {replicaOf(p) && actions(replicaChanges(replicaOf(p)!, replicaOf(p) === group!.leader))}
           </div>
-          {p.targets.length > 0 && <ul class="boxes">{p.targets.map((t) => <TargetBox key={t.name} target={t} />)}</ul>}
+          {p.targets.length > 0 && <ul class="boxes">{p.targets.map((t) => <TargetBox key={t.name} process={p} target={t} />)}</ul>}
           {p.targets.length === 0 && !p.mount && <p class="muted">It serves no target.</p>}
         </div>
       ))}
@@ -109,6 +115,7 @@ export function ClusterPage() {
   for (const p of site.processes) hosts.set(p.host, [...(hosts.get(p.host) ?? []), p])
   const servers = site.processes.filter((p) => p.roles.some((role) => role !== 'client'))
   const drawn = [...hosts].slice(0, new Set(servers.map((p) => p.host)).size + clientHosts)
+  const maintained: Record<string, Change> = site.maintenance ? { 'End maintenance': leaveMaintenance(site.maintenance.name) } : {}
   const poolColumns: Column<[string, string[]]>[] = [
     text('Pool', 110, ([name]) => name),
     text('OSTs', 400, ([, osts]) => osts.join(', ')),
@@ -118,13 +125,14 @@ export function ClusterPage() {
     <>
       <Verdict health={health ?? overview.health} sub={`${plural(servers.length, 'server')} and ${plural(overview.traffic?.clients ?? 0, 'client')} on ${plural(hosts.size, 'host')}`} />
       <FirstSteps />
-      <Panel id="hosts" title="Hosts" json={site} tools={actions({ 'Add an OSS': join('oss'), 'Add a client': join('client'), 'Add a replica': join('mds') })}>
+      <Panel id="hosts" title="Hosts" json={site} tools={actions({ ...maintained, 'Add a host': join('host'), 'Add an OSS': join('oss'), 'Add a client': join('client'), 'Add a replica': join('mds') })}>
         <div class="hosts">
-          {drawn.map(([name, processes]) => <Host key={name} name={name} processes={processes} />)}
+          {drawn.map(([name, processes]) => <Host key={name} name={name} processes={processes} group={overview.group} />)}
           {drawn.length < hosts.size && <a href="#/clients">All clients</a>}
         </div>
       </Panel>
       <Protection site={site} />
+      <Upkeep site={site} />
       <Table id="nodes" title="Nodes" note="who holds a certificate" rows={site.nodes} columns={nodeColumns} />
       <Table id="pools" title="Pools" rows={Object.entries(site.pools)} columns={poolColumns} empty="No pools: any file may use any OST." tools={actions({ 'New pool': change.pool(site) })} />
       <Table id="nodemaps" title="Nodemaps" note={site.nodemapsActive ? 'in force' : 'not in force'} rows={Object.entries(site.nodemaps)} columns={nodemapColumns}

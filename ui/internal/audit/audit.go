@@ -130,6 +130,8 @@ func (t Trail) Order(q *auth.Order, nodes []auth.Node) {
 		for _, n := range nodes {
 			t.Note(n.Name, "was revoked from the file system")
 		}
+	case auth.VerbRevokeToken:
+		t.Note("token "+q.Name, "was revoked")
 	case auth.VerbRelease:
 		t.Note(q.Name, "was released to another node")
 	}

@@ -1,0 +1,251 @@
+package dash
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/labstack/echo/v4"
+
+	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/account"
+	"github.com/strakefs/strake/internal/alert"
+	"github.com/strakefs/strake/internal/maintenance"
+	"github.com/strakefs/strake/internal/membership"
+	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/ui/internal/manage"
+)
+
+// upkeeper makes the plans about maintenance, replicas, tokens, alerts and accounts.
+type upkeeper struct {
+	// These are Options.Manage, ChangeGroup and Admin.
+	do          func(context.Context, manage.Request) (manage.Reply, error)
+	changeGroup func(ctx context.Context, verb, node string) error
+	admin       Admin
+
+	self func() Self
+	// obey gives the authority an order, and note records another change. Both name the visitor in the audit.
+	obey func(echo.Context, *auth.Order) (auth.Outcome, error)
+	note func(c echo.Context, subject, title string)
+}
+
+func (u *upkeeper) manage(c echo.Context, q manage.Request) (manage.Reply, error) {
+	if u.do == nil {
+		return manage.Reply{}, errors.New("this process keeps no accounts, alerts and maintenance")
+	}
+	q.By = whoIs(c)
+	return u.do(c.Request().Context(), q)
+}
+
+// planRequest has a request checked now, and made when the plan runs.
+func (u *upkeeper) planRequest(c echo.Context, q manage.Request, p *plan) error {
+	p.run = func(context.Context) error {
+		_, err := u.manage(c, q)
+		return err
+	}
+	preview := q
+	preview.Preview = true
+	_, err := u.manage(c, preview)
+	return err
+}
+
+// maintenanceChange is the body of POST /api/v1/cluster/maintenance.
+type maintenanceChange struct {
+	Host   string `json:"host"`
+	Action string `json:"action" enum:"enter,leave"`
+	ForSec amount `json:"forSec,omitempty"`
+}
+
+func (u *upkeeper) planMaintenance(c echo.Context, q *maintenanceChange, p *plan) error {
+	seconds, err := readAmount("The time in maintenance", q.ForSec, units.Seconds)
+	if err != nil {
+		return err
+	}
+	seconds = cmp.Or(seconds, new(uint64(maintenance.DefaultDuration.Seconds())))
+	if *seconds == 0 || *seconds > uint64(maintenance.MaxDuration.Seconds()) {
+		return invalid("maintenance lasts from a second to seven days")
+	}
+	obey := func(verb maintenance.Verb) (maintenance.Verdict, error) {
+		order := maintenance.Order{Verb: verb, Host: q.Host, For: time.Duration(*seconds) * time.Second}
+		r, err := u.manage(c, manage.Request{Verb: manage.Maintain, Maintenance: order})
+		if err == nil && len(r.Verdict.Obstacles) > 0 && verb != maintenance.Returned {
+			err = errors.New(q.Host + " cannot be stopped now: " + strings.Join(r.Verdict.Obstacles, "; "))
+		}
+		return r.Verdict, err
+	}
+	p.run = func(context.Context) error {
+		_, err := obey(maintenance.Verb(q.Action))
+		return err
+	}
+	switch maintenance.Verb(q.Action) {
+	case maintenance.Enter:
+		v, err := obey(maintenance.Check)
+		p.add(v.Host.String(), "in service", "in maintenance for "+secondsText(*seconds))
+		if v.Successor != "" {
+			p.add("The MDT's leader", "on this host", v.Successor)
+		}
+		p.Note = "It can be stopped then. New files avoid it, and its rebuilds and alerts are held."
+		p.Command = shellLine("strake", "maintenance", "enter", q.Host, "--for", (time.Duration(*seconds) * time.Second).String())
+		return err
+	case maintenance.Leave:
+		v, err := obey(maintenance.Returned)
+		p.add(v.Host.String(), "in maintenance", "in service")
+		p.Note = "It is back, and all copies are in sync."
+		if len(v.Obstacles) > 0 {
+			p.Note = printable("It is not back in full: " + strings.Join(v.Obstacles, "; ") + ".")
+		}
+		p.Command = shellLine("strake", "maintenance", "leave", q.Host)
+		return err
+	}
+	return invalid("action is enter or leave")
+}
+
+// replicaChange is the body of POST /api/v1/cluster/replica.
+type replicaChange struct {
+	Node   string `json:"node"`
+	Action string `json:"action" enum:"transfer,remove"`
+}
+
+func (u *upkeeper) planReplica(c echo.Context, q *replicaChange, p *plan) error {
+	group := cmp.Or(u.self().Group, new(membership.Status))
+	i := slices.IndexFunc(group.Replicas, func(r membership.Replica) bool { return r.Node == q.Node })
+	if i < 0 || u.changeGroup == nil {
+		return status.Errorf(status.NotExist, "the MDT has no replica %.80q", q.Node)
+	}
+	switch q.Action {
+	case "transfer":
+		p.add("The MDT's leader", group.Self, q.Node)
+		p.Note = "Calls wait for a moment, and then continue."
+	case "remove":
+		p.add("Replica "+q.Node, string(group.Replicas[i].Role), "removed")
+		p.Note = "It returns only with an empty directory and a new token. Its disk keeps the key of the certificate authority."
+		if voters, _ := group.Voters(); group.Replicas[i].Voter && voters <= 3 {
+			p.Note += " The remaining replicas survive no failure."
+		}
+	default:
+		return invalid("action is transfer or remove")
+	}
+	p.Command = shellLine("lctl", "replica_"+q.Action, q.Node)
+	p.run = func(ctx context.Context) error {
+		if err := u.changeGroup(ctx, q.Action, q.Node); err != nil {
+			return err
+		}
+		u.note(c, "the MDT's group", "was changed: replica_"+q.Action+" "+q.Node)
+		return nil
+	}
+	return nil
+}
+
+func (u *upkeeper) planTokenRevocation(c echo.Context, q *revocation, p *plan) error {
+	list, err := u.admin.Obey(c.Request().Context(), &auth.Order{Verb: auth.VerbTokens})
+	if !slices.ContainsFunc(list.Tokens, func(t auth.ListedToken) bool { return t.ID == q.ID }) {
+		return cmp.Or(err, status.Errorf(status.NotExist, "no valid token has the ID %.20q", q.ID))
+	}
+	p.add("Token "+q.ID, "valid", "revoked")
+	p.Note, p.Command = "Nodes that have joined with it stay.", shellLine("strake", "token", "revoke", q.ID)
+	p.run = func(context.Context) error {
+		_, err := u.obey(c, &auth.Order{Verb: auth.VerbRevokeToken, Name: q.ID})
+		return err
+	}
+	return nil
+}
+
+// byName is the body of the changes that need only a name.
+type byName struct {
+	Name string `json:"name"`
+}
+
+func (u *upkeeper) planAlert(c echo.Context, q *alert.Destination, p *plan) error {
+	p.add("Alert destination "+q.Name, "", q.Listed().To)
+	p.Note = "It gets a message when a warning or a critical finding begins, and one when that ends. Every replica must reach it."
+	return u.planRequest(c, manage.Request{Verb: manage.AddDestination, Destination: *q}, p)
+}
+
+func (u *upkeeper) planAlertRemoval(c echo.Context, q *byName, p *plan) error {
+	p.add("Alert destination "+q.Name, "exists", "")
+	p.Note, p.Command = "Messages that it still lacks are dropped.", shellLine("strake", "alert", "remove", q.Name)
+	return u.planRequest(c, manage.Request{Verb: manage.RemoveDestination, Destination: alert.Destination{Name: q.Name}}, p)
+}
+
+func (u *upkeeper) planAlertTest(c echo.Context, q *byName, p *plan) error {
+	p.Note, p.Command = "The leader sends one message to "+printable(q.Name)+".", shellLine("strake", "alert", "test", q.Name)
+	err := u.planRequest(c, manage.Request{Verb: manage.TestDestination, Destination: alert.Destination{Name: q.Name}}, p)
+	send := p.run
+	p.run = func(ctx context.Context) error {
+		p.Result = q.Name + " has taken the message."
+		return send(ctx)
+	}
+	return err
+}
+
+// accountChange is the body of POST /api/v1/cluster/user and /cluster/user/secret. The latter keeps the role.
+type accountChange struct {
+	Name string       `json:"name"`
+	Role account.Role `json:"role,omitempty" enum:"viewer,admin"`
+	// Password is for a person. Token asks for a token, for a program, in its place.
+	Password string `json:"password,omitempty"`
+	Token    bool   `json:"token,omitempty"`
+}
+
+func (u *upkeeper) planAccount(c echo.Context, q *accountChange, p *plan) error {
+	p.add("Account "+q.Name, "", string(q.Role))
+	return u.planSecret(c, manage.AddAccount, q, p)
+}
+
+func (u *upkeeper) planAccountSecret(c echo.Context, q *accountChange, p *plan) error {
+	p.add("The sessions of "+q.Name, "valid", "ended")
+	return u.planSecret(c, manage.SetSecrets, q, p)
+}
+
+func (u *upkeeper) planSecret(c echo.Context, verb manage.Verb, q *accountChange, p *plan) (err error) {
+	a, token := account.Account{Name: q.Name, Role: q.Role}, ""
+	switch {
+	case q.Token && q.Password != "":
+		return invalid("give a password or ask for a token, not both")
+	case q.Token:
+		token, a.TokenHash = account.NewToken()
+		p.Note = "It gets a new token, which is shown once, and is valid on the dashboard of every replica."
+	default:
+		if a.PasswordHash, err = account.HashPassword(q.Password); err != nil {
+			return err
+		}
+		p.Note = "The password is valid on the dashboard of every replica."
+	}
+	err = u.planRequest(c, manage.Request{Verb: verb, Account: a}, p)
+	store := p.run
+	p.run = func(ctx context.Context) error {
+		p.Paste = token
+		return store(ctx)
+	}
+	return err
+}
+
+func (u *upkeeper) planAccountRemoval(c echo.Context, q *byName, p *plan) error {
+	p.add("Account "+q.Name, "exists", "")
+	p.Note, p.Command = "Its sessions end. The secret in admin.token goes on working.", shellLine("strake", "user", "remove", q.Name)
+	return u.planRequest(c, manage.Request{Verb: manage.RemoveAccount, Account: account.Account{Name: q.Name}}, p)
+}
+
+// upkeepView is the part of a siteView that this file changes.
+type upkeepView struct {
+	Maintenance *maintenance.Window `json:"maintenance,omitempty"`
+	Tokens      []auth.ListedToken  `json:"tokens,omitempty"`
+	Alerts      []alert.Listed      `json:"alerts,omitempty"`
+	Accounts    []account.Listed    `json:"accounts,omitempty"`
+}
+
+func (u *upkeeper) view(c echo.Context) (v upkeepView, err error) {
+	if u.do == nil {
+		return v, nil
+	}
+	tokens, err := u.admin.Obey(c.Request().Context(), &auth.Order{Verb: auth.VerbTokens})
+	if err != nil {
+		return v, err
+	}
+	r, err := u.manage(c, manage.Request{Verb: manage.List})
+	return upkeepView{Maintenance: u.self().Upkeep.Window, Tokens: tokens.Tokens, Alerts: r.Destinations, Accounts: r.Accounts}, err
+}

@@ -1,0 +1,231 @@
+package manage
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/account"
+	"github.com/strakefs/strake/internal/alert"
+	"github.com/strakefs/strake/internal/health"
+	"github.com/strakefs/strake/internal/maintenance"
+	"github.com/strakefs/strake/internal/membership"
+	"github.com/strakefs/strake/ui/internal/audit"
+)
+
+// Verb is what a Request asks.
+type Verb string
+
+// The verbs.
+const (
+	// List asks for the accounts and the alert destinations.
+	List Verb = "list"
+	// AddAccount, RemoveAccount and SetSecrets are about Request.Account.
+	AddAccount    Verb = "account-add"
+	RemoveAccount Verb = "account-remove"
+	SetSecrets    Verb = "account-secrets"
+	// AddDestination, RemoveDestination and TestDestination are about Request.Destination. A test is sent by the process that is asked.
+	AddDestination    Verb = "alert-add"
+	RemoveDestination Verb = "alert-remove"
+	TestDestination   Verb = "alert-test"
+	// Maintain carries out Request.Maintenance.
+	Maintain Verb = "maintenance"
+)
+
+// Request is one question or change.
+type Request struct {
+	Verb        Verb              `json:"verb"`
+	Account     account.Account   `json:"account,omitzero"`
+	Destination alert.Destination `json:"destination,omitzero"`
+	Maintenance maintenance.Order `json:"maintenance,omitzero"`
+	// Preview checks a change of the settings, and does not make it.
+	Preview bool `json:"preview,omitempty"`
+	// By names who asks. The process that receives the request fills this in.
+	By string `json:"by,omitempty"`
+}
+
+// Reply has the settings after any request but Maintain, and Verdict after that.
+type Reply struct {
+	Accounts     []account.Listed    `json:"accounts"`
+	Destinations []alert.Listed      `json:"destinations"`
+	Verdict      maintenance.Verdict `json:"verdict,omitzero"`
+	// Node is the replica that has sent a test.
+	Node string `json:"node,omitempty"`
+}
+
+// Node is the server of this process. Package server describes the methods.
+type Node interface {
+	HasMDT() bool
+	Replicas() membership.Status
+	AskLeader(ctx context.Context, verb string, in, out any) error
+	HandleAtLeader(verb string, fn func(ctx context.Context, in json.RawMessage) (any, error))
+	Maintain(ctx context.Context, q maintenance.Order) (maintenance.Verdict, error)
+}
+
+// Documents are those of the MGS. Package server describes the methods.
+type Documents interface {
+	Read(name string) ([]byte, error)
+	Write(ctx context.Context, name string, text []byte) error
+}
+
+// Options of a Manager. All are required.
+type Options struct {
+	FSName    string
+	Node      Node
+	Documents Documents
+	// Health checks the file system now.
+	Health func(ctx context.Context) health.Report
+	// OwnLedger keeps what this replica has announced while the MDT was not served.
+	OwnLedger alert.Store
+	Registry  *stats.Registry
+	Log       *slog.Logger
+}
+
+// Manager is safe for concurrent use.
+type Manager struct {
+	o        Options
+	changing *semaphore.Weighted // of weight 1
+	mirror   mirror
+	// shared runs the shared ledger, and is nil unless this process serves the MDT.
+	shared atomic.Pointer[alert.Watcher]
+
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+}
+
+// What followers ask of the leader.
+const (
+	verbSettings = "manage.settings"
+	verbRequest  = "manage.request"
+)
+
+// Start starts a manager. Close must follow.
+func Start(o Options) *Manager {
+	m := &Manager{o: o, changing: semaphore.NewWeighted(1)}
+	m.mirror = mirror{node: o.Node, documents: o.Documents, wanted: make(chan chan struct{})}
+	o.Node.HandleAtLeader(verbSettings, func(context.Context, json.RawMessage) (any, error) { return readSettings(o.Documents) })
+	o.Node.HandleAtLeader(verbRequest, func(ctx context.Context, in json.RawMessage) (any, error) {
+		var q Request
+		if err := json.Unmarshal(in, &q); err != nil {
+			return nil, status.Errorf(status.Protocol, "%s: %v", verbRequest, err)
+		}
+		return m.serve(ctx, &q)
+	})
+	ctx, cancel := context.WithCancel(context.Background())
+	m.cancel = cancel
+	m.running.Go(func() { m.mirror.run(ctx) })
+	m.running.Go(func() { m.watch(ctx) })
+	return m
+}
+
+// closeTime bounds Close, since a read of a disk that hangs cannot be ended.
+const closeTime = 3 * time.Second
+
+// Close stops the alerts and the mirror.
+func (m *Manager) Close() {
+	m.cancel()
+	stopped := make(chan struct{})
+	go func() {
+		m.running.Wait()
+		close(stopped)
+	}()
+	select {
+	case <-stopped:
+	case <-time.After(closeTime):
+	}
+}
+
+// Accounts returns the accounts from memory. With fresh it first asks the leader, for two seconds at most.
+func (m *Manager) Accounts(ctx context.Context, fresh bool) account.Book {
+	if fresh {
+		m.mirror.refresh(ctx)
+	}
+	return m.mirror.current().Accounts
+}
+
+// Do carries out a request. What it changes is on disk when it returns.
+func (m *Manager) Do(ctx context.Context, q Request) (r Reply, err error) {
+	switch q.Verb {
+	case Maintain:
+		q.Maintenance.By = q.By
+		r.Verdict, err = m.o.Node.Maintain(ctx, q.Maintenance)
+	case TestDestination:
+		r.Node = m.origin().Node
+		err = m.sendTest(ctx, &q)
+	default:
+		err = m.o.Node.AskLeader(ctx, verbRequest, q, &r)
+	}
+	return r, err
+}
+
+func (m *Manager) sendTest(ctx context.Context, q *Request) error {
+	m.mirror.refresh(ctx)
+	d, err := m.mirror.current().Destinations.Find(q.Destination.Name)
+	if err != nil || q.Preview {
+		return err
+	}
+	if err := d.Send(ctx, m.origin().TestMessage(q.By, time.Now())); err != nil {
+		return status.Errorf(status.Refused, "%s has not got the test from %s: %v", d.Name, m.origin().Node, err)
+	}
+	return nil
+}
+
+// serve runs on the leader.
+func (m *Manager) serve(ctx context.Context, q *Request) (*Reply, error) {
+	if err := m.changing.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer m.changing.Release(1)
+	s, err := readSettings(m.o.Documents)
+	if err != nil {
+		return nil, err
+	}
+	if q.Verb != List {
+		subject, title, err := s.change(q)
+		if err != nil {
+			return nil, err
+		}
+		if !q.Preview {
+			if err := writeSettings(ctx, m.o.Documents, s); err != nil {
+				return nil, err
+			}
+			audit.Trail{Registry: m.o.Registry, By: q.By}.Note(subject, title)
+			m.mirror.refresh(ctx)
+		}
+	}
+	return &Reply{Accounts: s.Accounts.List(), Destinations: m.shared.Load().List(s.Destinations)}, nil
+}
+
+// change applies a request, and describes it for the audit.
+func (s *settings) change(q *Request) (subject, title string, err error) {
+	a, d := q.Account, q.Destination
+	switch subject = "account " + a.Name; q.Verb {
+	case AddAccount:
+		s.Accounts, err = s.Accounts.Add(a)
+		return subject, fmt.Sprintf("was added with role %s", a.Role), err
+	case RemoveAccount:
+		s.Accounts, err = s.Accounts.Remove(a.Name)
+		return subject, "was removed", err
+	case SetSecrets:
+		s.Accounts, err = s.Accounts.SetSecrets(a)
+		if a.PasswordHash == "" {
+			return subject, "has got a new token", err
+		}
+		return subject, "has got a new password", err
+	case AddDestination:
+		s.Destinations, err = s.Destinations.Add(d)
+		return "alert destination " + d.Name, "was added: " + d.Listed().To, err
+	case RemoveDestination:
+		s.Destinations, err = s.Destinations.Remove(d.Name)
+		return "alert destination " + d.Name, "was removed", err
+	}
+	return "", "", status.Errorf(status.Invalid, "unknown request %.40q: take this command and the server from one build", q.Verb)
+}

@@ -1,0 +1,108 @@
+package nodes
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strakefs/strake/internal/alert"
+	"github.com/strakefs/strake/ui/internal/manage"
+	"github.com/strakefs/strake/ui/terminal"
+)
+
+const alertAddLong = `add makes a destination for alerts. It gets one message when a warning or a critical finding of strake status has lasted 15 seconds, and
+one when that has ended. Run it on the host of the MDS, or of any of its replicas. Each of them must be able to reach the destination.
+
+A webhook gets JSON by POST, with the key "text" that chat servers show. Give - for a URL with a secret: it is then asked for, or read
+from the input when that is no terminal. So is the password of --smtp-user.`
+
+func newAlertAdd(h *home) *cobra.Command {
+	var d alert.Destination
+	c := &cobra.Command{
+		Use: "add NAME --webhook URL | --mail ADDRESS --smtp HOST:PORT", Short: "send alerts to a webhook or a mailbox", Long: alertAddLong, Args: oneArg,
+		Example: "  strake alert add ops --mail ops@example.org --smtp localhost:25\n  strake alert add chat --webhook - < url",
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			d.Name = args[0]
+			if d.Webhook == "-" {
+				d.Webhook, err = terminal.AskSecret(c.InOrStdin(), c.ErrOrStderr(), "URL: ")
+			} else if d.User != "" {
+				d.Password, err = terminal.AskSecret(c.InOrStdin(), c.ErrOrStderr(), "Password at the SMTP server: ")
+			}
+			if err != nil {
+				return err
+			}
+			if err := d.Check(); err != nil {
+				return usage{err}
+			}
+			if _, err := h.manage(c.Context(), manage.Request{Verb: manage.AddDestination, Destination: d}); err != nil {
+				return err
+			}
+			_, err = fmt.Fprintf(c.OutOrStdout(), "alerts go to %s; try it with: strake alert test %s\n", d.Listed().To, d.Name)
+			return err
+		},
+	}
+	f := c.Flags()
+	f.StringVar(&d.Webhook, "webhook", "", "the `URL` that gets a POST for each message")
+	f.StringVar(&d.Mail, "mail", "", "the `address` that gets a mail for each message")
+	f.StringVar(&d.SMTP, "smtp", "", "the SMTP server, as `HOST:PORT`")
+	f.StringVar(&d.From, "from", "", "the sender's `address` (default: that of --mail)")
+	f.StringVar(&d.User, "smtp-user", "", "the `name` with which to log in at the SMTP server, over TLS")
+	return c
+}
+
+// NewAlertCommand returns strake alert.
+func NewAlertCommand() *cobra.Command {
+	h := new(home)
+	fetch := func(c *cobra.Command) ([]alert.Listed, error) {
+		r, err := h.manage(c.Context(), manage.Request{Verb: manage.List})
+		return r.Destinations, err
+	}
+	list := listCommand("show the destinations, and what they still lack", "NAME\tKIND\tTO\tWAITING\tPROBLEM", fetch, func(d alert.Listed) []string {
+		return []string{d.Name, d.Kind, d.To, strconv.Itoa(d.Waiting), d.Problem}
+	})
+	test := &cobra.Command{
+		Use: "test [NAME]", Short: "send a test message from this host, to one destination or to all",
+		Args: func(c *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return nil
+			}
+			return oneArg(c, args)
+		},
+		RunE: func(c *cobra.Command, names []string) error {
+			if len(names) > 0 {
+				return h.testDestination(c, names[0])
+			}
+			all, err := fetch(c)
+			if err == nil && len(all) == 0 {
+				return errors.New("there is no destination: see strake alert add --help")
+			}
+			for _, d := range all {
+				err = errors.Join(err, h.testDestination(c, d.Name))
+			}
+			return err
+		},
+	}
+	remove := &cobra.Command{
+		Use: "remove NAME", Short: "send no more alerts to a destination", Args: oneArg,
+		RunE: func(c *cobra.Command, args []string) error {
+			q := manage.Request{Verb: manage.RemoveDestination, Destination: alert.Destination{Name: args[0]}}
+			if _, err := h.manage(c.Context(), q); err != nil {
+				return err
+			}
+			_, err := fmt.Fprintf(c.OutOrStdout(), "%s gets no more alerts\n", args[0])
+			return err
+		},
+	}
+	return group("alert", "be told by webhook or mail when something is wrong", h, newAlertAdd(h), list, test, remove)
+}
+
+func (h *home) testDestination(c *cobra.Command, name string) error {
+	r, err := h.manage(c.Context(), manage.Request{Verb: manage.TestDestination, Destination: alert.Destination{Name: name}})
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(c.OutOrStdout(), "%s has taken a test from %s\n", name, r.Node)
+	return err
+}
