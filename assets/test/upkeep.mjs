@@ -55,11 +55,29 @@ await run({
       await press('Cancel')
       await change('Maintenance', '#hosts', { host: 'mds0', forSec: '10m' }, /in service > in maintenance for 10 min.*\n.*leader/)
       await see('.finding', 'is in maintenance')
+      await see('.finding .command', /^strake maintenance leave --wait mds0$/)
       await pictures('maintenance')
       await change('End maintenance', '#hosts', null, /in maintenance > in service/)
       await change('Lead here', replica('mds0'), null, /leader: mds\d > mds0$/)
       await page.locator(`${replica('mds0')} button:text-is("Lead here")`).waitFor({ state: 'detached' })
     })
+  },
+
+  async 'the pages say who and what fills the file system'() {
+    await ask('shell', 'mkdir -p big/inner small; head -c 3M /dev/urandom >big/inner/f; echo x >small/f; chown 1234 big/inner/f; sync big/inner/f')
+    await open('quota', settings.other)
+    await row('largest', (r) => r.Who === 'User 1234' && /^[56]\.\d+ MiB$/.test(r.Space))
+    await pictures('largest')
+    await open('', settings.other)
+    await see('.cell', /Usable space left.*iB.*with 2 copies/)
+    await pictures('usable')
+    await open('files', settings.other)
+    await press('What fills it?')
+    await row('fills', (r) => r.Directory === 'big/' && r.Size === '3.00 MiB' && r.Inodes === '3')
+    await pictures('fills')
+    await press('big/', '#fills')
+    await row('fills', (r) => r.Directory === 'inner/')
+    await open('cluster', settings.other)
   },
 
   async 'a disk is swapped'() {

@@ -26,6 +26,9 @@ func TestUpkeepInBrowser(t *testing.T) {
 		switch words[0] {
 		case "alerted":
 			box.await(t, "is a test by ann")
+		case "shell":
+			shell(t, g.mnt, words[1])
+			g.lfs(t, "sync", g.mnt)
 		case "new disk":
 			must(t, os.RemoveAll(g.hosts[2].data[1]))
 		case "paste":

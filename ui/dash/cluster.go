@@ -258,7 +258,7 @@ func (c *cluster) gather(ctx context.Context, age time.Duration, watched bool) {
 		}
 	}
 	c.forgetGoneLocked()
-	c.forgetDeposedLocked()
+	c.demoteDeposedLocked()
 	c.forgetUnheardLocked(c.asked)
 }
 

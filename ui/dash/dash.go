@@ -66,6 +66,8 @@ type Options struct {
 	// Quota returns the users, groups and projects that have a limit, at most limit of them, those nearest to it. It may ask targets, and must
 	// return when ctx ends. It is never called twice at a time, and only while somebody looks. Nil on a process without the master of quota.
 	Quota func(ctx context.Context, limit int) ([]QuotaID, error)
+	// Largest returns the users, groups and projects that use the most space, at most limit of each kind. It is called as Quota is, and may be nil.
+	Largest func(ctx context.Context, limit int) ([]QuotaID, error)
 	// Grace returns the grace times of each kind of id, from memory. It may be nil.
 	Grace func(ctx context.Context) ([]Grace, error)
 	// SetQuota changes limits; nil as Quota is.
@@ -128,6 +130,8 @@ type Server struct {
 
 	verdicts Verdicts
 	upkeep   upkeeper
+	usage    usageScans
+	largest  *quotas
 
 	changed     chan struct{} // holds a token when a change waits to be written down
 	files       disks.Writer  // of history and events
@@ -160,6 +164,8 @@ func New(opts Options) (*Server, error) {
 	s.feed.reporter = &reporter{feed: s.feed, self: opts.Self, jobs: opts.Jobs}
 	s.verdicts = Verdicts{feed: s.feed, turn: semaphore.NewWeighted(1)}
 	s.upkeep = upkeeper{do: opts.Manage, changeGroup: opts.ChangeGroup, admin: opts.Admin, self: s.feed.self, obey: s.obey, note: s.note}
+	s.usage.browse, s.usage.byPath = opts.Browse, map[string]*usageScan{}
+	s.largest = newQuotas(opts.Largest)
 	s.register()
 	opts.Registry.NotifyChanges(s.changed)
 	return s, nil
@@ -317,6 +323,7 @@ func (s *Server) Close() error {
 			err = s.http.Close()
 		}
 	}
+	s.usage.close()
 	s.telling.Wait()
 	s.wg.Wait()
 	for _, path := range []string{"dash", "health", "health_check", "health_findings", "processes"} {

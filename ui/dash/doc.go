@@ -35,6 +35,6 @@
 // Bounds: a report has at most 128 KiB packed and 4 MiB unpacked, and lists in it are cut by their sender. Who takes it in trusts none of that
 // (distrust.go): it bounds lists and numbers, makes texts printable, and drops what a client says of targets.
 //
-// Lock order: reporter.mu, then any other one. None of the other locks of this package is held while another is taken, nor across
+// Lock order: reporter.mu, then any other one; usageScans.mu, then usageScan.mu. None of the other locks of this package is held while another is taken, nor across
 // a call of Options or a write to a connection.
 package dash

@@ -56,6 +56,9 @@ type FileEntry struct {
 	Name, Type, FID string
 	Size            *int64
 	Modified        time.Time
+	// SpaceBytes is what it takes on the targets, as last reported, in one copy. Links counts its names.
+	SpaceBytes uint64
+	Links      uint32
 }
 
 // filesView is the JSON of /api/v1/files: a file or folder, its layout, and a page of a folder's entries.
@@ -108,7 +111,17 @@ type stripeView struct {
 	Object string `json:"object"`
 }
 
-// getFiles shows a file or folder. In a path, names are escaped as in a URL: they may hold any bytes, which JSON does not.
+// pathOf reads the parameter path. Its names are escaped as in a URL: they may hold any bytes, which JSON does not.
+func pathOf(c echo.Context) (escaped, raw string, err error) {
+	escaped = path.Clean("/" + c.QueryParam("path"))
+	raw, err = url.PathUnescape(escaped)
+	if err != nil || strings.Count(raw, "/") != strings.Count(escaped, "/") {
+		return "", "", echo.NewHTTPError(http.StatusBadRequest, "path is not escaped as it should be")
+	}
+	return escaped, raw, nil
+}
+
+// getFiles shows a file or folder.
 func (s *Server) getFiles(c echo.Context) error {
 	if s.opts.Browse == nil || s.follows() {
 		if done, err := s.atHome(c); done {
@@ -116,10 +129,9 @@ func (s *Server) getFiles(c echo.Context) error {
 		}
 		return echo.NewHTTPError(http.StatusNotFound, "there is no metadata target here")
 	}
-	escaped := path.Clean("/" + c.QueryParam("path"))
-	raw, err := url.PathUnescape(escaped)
-	if err != nil || strings.Count(raw, "/") != strings.Count(escaped, "/") {
-		return echo.NewHTTPError(http.StatusBadRequest, "path is not escaped as it should be")
+	escaped, raw, err := pathOf(c)
+	if err != nil {
+		return err
 	}
 	after := uint64(0)
 	if text := c.QueryParam("after"); text != "" {

@@ -126,18 +126,28 @@ func groupViewOf(g *membership.Status, from health.Origin) *groupView {
 	return v
 }
 
-// forgetDeposedLocked drops the last report of a former leader. The new MGS never says that such a process is gone, so it would go on
-// showing an MDT and be sent requests.
-func (c *cluster) forgetDeposedLocked() {
+// demoteDeposedLocked takes the MDT out of the last report of a former leader, which would otherwise go on showing one and be sent
+// requests. The rest stays, so that a leader that has died is shown as gone.
+func (c *cluster) demoteDeposedLocked() {
 	var newest *neighbour
 	for _, n := range c.all {
 		if n.Home && (newest == nil || n.said.After(newest.said)) {
 			newest = n
 		}
 	}
-	maps.DeleteFunc(c.all, func(_ string, n *neighbour) bool {
-		return n.Home && n != newest && cmp.Or(n.Group, newest.Group) != nil
-	})
+	for name, n := range c.all {
+		if !n.Home || n == newest || cmp.Or(n.Group, newest.Group) == nil {
+			continue
+		}
+		demoted := *n
+		demoted.report = report{Host: n.Host, Version: n.Version, SinceMs: n.SinceMs, AtMs: n.AtMs, Group: n.Group, Client: n.Client, Events: n.Events}
+		demoted.Roles = slices.DeleteFunc(slices.Clone(n.Roles), func(role string) bool { return role == "mgs" })
+		demoted.Targets = slices.DeleteFunc(slices.Clone(n.Targets), func(t targetCard) bool { return t.Kind == "MDT" })
+		if i := slices.IndexFunc(n.Targets, func(t targetCard) bool { return t.Kind == "MDT" }); i >= 0 {
+			demoted.ReplicaDir = n.Targets[i].Dir
+		}
+		c.all[name] = &demoted
+	}
 }
 
 // forgetUnheardLocked drops the silent clients that the new MGS has not heard since the lead moved. Their good-bye may have gone to the old MGS, so they

@@ -32,6 +32,9 @@ type overview struct {
 	// Redundancy is there while the MDT reports on the copies of files.
 	Redundancy *health.Redundancy `json:"redundancy,omitempty"`
 
+	// UsableBytes is how much more fits in files with the default number of copies. It is there with Redundancy.
+	UsableBytes *uint64 `json:"usableBytes,omitempty"`
+
 	// FirstSteps are there while a new file system lacks one of them.
 	FirstSteps []firstStep `json:"firstSteps,omitempty"`
 	// Problem says why the view is old or missing; empty when it is current.

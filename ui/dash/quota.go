@@ -101,7 +101,10 @@ type quotaView struct {
 	TakenMs int64               `json:"taken_ms"`
 	IDs     []health.QuotaOwner `json:"ids"`
 	Problem string              `json:"problem,omitempty"`
-	Grace   []Grace             `json:"grace,omitempty"`
+	// Largest use the most space, with or without limits. Only the route has them, not the live feed.
+	Largest        []health.QuotaOwner `json:"largest,omitempty"`
+	LargestProblem string              `json:"largest_problem,omitempty"`
+	Grace          []Grace             `json:"grace,omitempty"`
 	quotaCounts
 }
 

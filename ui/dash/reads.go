@@ -1,15 +1,18 @@
 package dash
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/labstack/echo/v4"
 	"github.com/strakefs/strake/ui/internal/jsontext"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // fresh sends JSON that must not be cached.
@@ -86,6 +89,10 @@ func (s *Server) getQuota(c echo.Context) error {
 	s.feed.quotas.refresh(c.Request().Context())
 	s.hear(c)
 	v := s.feed.allQuota(time.Now())
+	s.largest.refresh(c.Request().Context())
+	largest := s.largest.view(s.opts.Registry, time.Now())
+	v.Largest, v.LargestProblem = largest.IDs, largest.Problem
+	slices.SortStableFunc(v.Largest, func(a, b health.QuotaOwner) int { return cmp.Compare(b.Space.Used, a.Space.Used) })
 	if s.opts.Grace != nil {
 		var err error
 		if v.Grace, err = s.opts.Grace(c.Request().Context()); err != nil {

@@ -2,9 +2,13 @@ package dash
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"time"
 
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/health"
+	"github.com/strakefs/strake/internal/redundancy"
 )
 
 // ownCopies is the report of this process. Its connections are read only where they matter, since there is one for each OST.
@@ -36,6 +40,13 @@ func (f *feed) addRedundancy(o *overview, now time.Time) {
 	if o.Redundancy == nil || o.Space == nil {
 		return
 	}
+	available := map[string]uint64{} // by failure domain
+	for i := range o.Targets {
+		if t := &o.Targets[i]; t.Kind == "OST" && t.Space != nil && !t.Down && t.Severity != admin.Critical && t.State != StateInactive {
+			available[t.FailureDomain] += t.Space.AvailBytes
+		}
+	}
+	o.UsableBytes = new(redundancy.Usable(slices.Collect(maps.Values(available)), o.Redundancy.Status.DefaultCopies))
 	for _, name := range o.Redundancy.Unneeded {
 		if s := o.cluster.Target(name).Space; s != nil {
 			o.Space.TotalBytes -= s.TotalBytes

@@ -67,6 +67,7 @@ func (s *Server) api() []route {
 		{http.MethodPut, "/params", forAdmins, s.putParams, "Sets parameters, here or everywhere, now or for good.", nil, paramChange{}, changedView{}},
 		{get, "/events", forReaders, s.getJournal, "What happened; for an EventSource the live feed.", []string{"before", "kind", "about"}, nil, eventsView{}},
 		{get, "/files", forAdmins, s.getFiles, "A file or folder with its layout and entries.", []string{"path", "after"}, nil, filesView{}},
+		{get, "/usage", forAdmins, s.atLeader(s.usage.get), "What fills a directory, by subdirectory.", []string{"path"}, nil, usageView{}},
 		{get, "/profile", forAdmins, s.getProfile, "What a process spends its time or memory on.", []string{"node", "kind", "seconds"}, nil, profileView{}},
 		{get, "/history", forReaders, s.getHistory, "Figures of the last days.", []string{"of", "keys", "hours"}, nil, historyView{}},
 		{get, "/health", forReaders, s.getHealth, "All findings.", nil, nil, health.Report{}},

@@ -17,6 +17,9 @@ type tablesView struct {
 	Health admin.Health `json:"health"`
 	Tables []tableView  `json:"tables"`
 	More   int          `json:"more,omitempty"` // those that are not listed
+	// Bytes and Entries are the sums over all tables of all processes that report, as the history has them. The view of one process lacks them.
+	Bytes   *float64 `json:"bytes,omitempty"`
+	Entries *float64 `json:"entries,omitempty"`
 }
 
 // tableView is one table, its figures under the names of hash_stats and site_stats. What is not measured is left out.

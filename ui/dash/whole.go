@@ -120,6 +120,12 @@ func (f *feed) allTables(now time.Time) tablesView {
 			}
 		}
 	}
+	for _, n := range f.everybody(now) {
+		if !n.origin(now).Stale {
+			v.Bytes = new(max(known(v.Bytes), 0) + n.Series["tableBytes"])
+			v.Entries = new(max(known(v.Entries), 0) + n.Series["tableEntries"])
+		}
+	}
 	v.finish(findings)
 	if over := len(v.Tables) - maxTables; over > 0 {
 		v.Tables, v.More = v.Tables[:maxTables], v.More+over

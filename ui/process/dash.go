@@ -33,7 +33,7 @@ func (p *Process) startDash() error {
 	o.Proxies = p.cfg.HTTPProxies
 	if p.cfg.HostMGS {
 		o.Permanent, o.Admin = p.setPermanent, dashAdmin{p}
-		o.AdminJobs = &p.adminJobs
+		o.AdminJobs, o.Largest = &p.adminJobs, p.largest
 		o.Manage, o.Accounts, o.ChangeGroup = p.manage, p.accounts, group{p}.Change
 	}
 	if len(p.cfg.Targets) > 0 {

@@ -31,6 +31,7 @@ func (p *Process) quota() func(context.Context, int) ([]dash.QuotaID, error) {
 // quotaMaster is what the dashboard needs of one.
 type quotaMaster interface {
 	Near(ctx context.Context, limit int) ([]*wirepb.QuotaReport, error)
+	Largest(ctx context.Context, limit int) ([]*wirepb.QuotaReport, error)
 	Quotactl(ctx context.Context, cred *attr.Cred, q *wirepb.QuotactlRequest, r *wirepb.QuotactlReply) error
 }
 
@@ -45,11 +46,21 @@ func (p *Process) quotaMaster() quotaMaster {
 }
 
 func (p *Process) nearLimit(ctx context.Context, limit int) ([]dash.QuotaID, error) {
+	return p.quotaIDs(ctx, limit, quotaMaster.Near)
+}
+
+func (p *Process) largest(ctx context.Context, limit int) ([]dash.QuotaID, error) {
+	return p.quotaIDs(ctx, limit, quotaMaster.Largest)
+}
+
+type quotaQuery func(m quotaMaster, ctx context.Context, limit int) ([]*wirepb.QuotaReport, error)
+
+func (p *Process) quotaIDs(ctx context.Context, limit int, ask quotaQuery) ([]dash.QuotaID, error) {
 	master := p.quotaMaster()
 	if master == nil {
 		return nil, errors.New("the MDT is not in service yet")
 	}
-	reports, err := master.Near(ctx, limit)
+	reports, err := ask(master, ctx, limit)
 	ids := make([]dash.QuotaID, len(reports))
 	for i, r := range reports {
 		ids[i] = quotaOf(r)

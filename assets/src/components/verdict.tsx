@@ -4,6 +4,7 @@ import { count } from '../lib/format'
 import { choose, useChoice } from '../lib/route'
 import { useStore } from '../lib/store'
 import type { Finding, Health } from '../lib/types'
+import { Advice } from './command'
 import { Spark } from './spark'
 import { Glyph } from './status'
 
@@ -53,8 +54,8 @@ function FindingRow({ finding: f }: { finding: Finding }) {
           <b>{f.subject}</b> {f.title}.
         </p>
         {f.targets && <ul class="affected">{f.targets.map((t) => <li>{t.name} {t.title}.</li>)}</ul>}
-        <p class="finding-remedy">{f.remedy}</p>
-        {f.effects?.map((e) => <p class="effect">{e.subject} {e.title}. <span class="finding-remedy">{e.remedy}</span></p>)}
+        <p class="finding-remedy"><Advice text={f.remedy} /></p>
+        {f.effects?.map((e) => <p class="effect">{e.subject} {e.title}. <span class="finding-remedy"><Advice text={e.remedy} /></span></p>)}
       </div>
     </li>
   )

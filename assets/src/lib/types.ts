@@ -315,6 +315,8 @@ export interface HashTable {
 
 export interface HashTables {
   atMs: number
+  bytes?: number
+  entries?: number
   health: Health
   more?: number
   tables: HashTable[]
@@ -606,6 +608,7 @@ export interface Overview {
   space?: Space
   targets: Target[]
   traffic?: Traffic
+  usableBytes?: number
 }
 
 export interface Param {
@@ -720,6 +723,8 @@ export interface Quota {
   grace?: Grace[]
   health: Health
   ids: QuotaID[]
+  largest?: QuotaID[]
+  largest_problem?: string
   problem?: string
   recalls?: number
   refused_creates?: number
@@ -1148,6 +1153,31 @@ export interface Upkeep {
   alerts?: AlertDestination[]
   maintenance?: MaintenanceWindow
   tokens?: ListedToken[]
+}
+
+export interface Usage {
+  atMs: number
+  directories: UsageRow[]
+  done: boolean
+  more?: number
+  own: UsageTotal
+  path: string
+  problem?: string
+  total: UsageTotal
+}
+
+export interface UsageRow {
+  inodes: number
+  name: string
+  path: string
+  sizeBytes: number
+  spaceBytes: number
+}
+
+export interface UsageTotal {
+  inodes: number
+  sizeBytes: number
+  spaceBytes: number
 }
 
 export interface Writeback {

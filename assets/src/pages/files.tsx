@@ -6,6 +6,7 @@ import { bytes, moment } from '../lib/format'
 import { address, useChoice } from '../lib/route'
 import type { FileEntry, Files } from '../lib/types'
 import { Layout } from './file-layout'
+import { UsageTable } from './usage'
 
 /** A name as the API escapes it, for reading. One with bytes that do not print stays escaped. */
 function readable(name: string): string {
@@ -34,6 +35,7 @@ function describe(f: Files): string {
 export function FilesPage() {
   const [path, after] = [useChoice('path', '/'), useChoice('after')]
   const { answer: file, problem } = useAnswer<Files>(api('files', { path, after }))
+  const show = useChoice('show')
   const names = path.split('/').filter(Boolean)
   const go = (e: Event): void => {
     e.preventDefault()
@@ -41,6 +43,7 @@ export function FilesPage() {
   }
   const parts = (
     <>
+      <a href={address('files', { path, show: 'usage' })}>What fills it?</a>
       {after && <a href={address('files', { path })}>First entries</a>}
       {file?.next && <a href={address('files', { path, after: file.next })}>Further entries</a>}
     </>
@@ -48,15 +51,16 @@ export function FilesPage() {
   return (
     <>
       <Title sub={file ? describe(file) : ''}>
-        <a href="#/files">Files</a>
-        {names.map((name, i) => [' / ', i === names.length - 1 ? readable(name) : <a href={address('files', { path: '/' + names.slice(0, i + 1).join('/') })}>{readable(name)}</a>])}
+        <a href={address('files', { show })}>Files</a>
+        {names.map((name, i) => [' / ', i === names.length - 1 ? readable(name) : <a href={address('files', { path: '/' + names.slice(0, i + 1).join('/'), show })}>{readable(name)}</a>])}
       </Title>
       <form class="controls" onSubmit={go}>
         <input name="path" aria-label="Path" placeholder="A path from the root of the file system" spellcheck={false} />
         <button type="submit">Open</button>
       </form>
       {!file && <Waiting problem={problem} />}
-      {file?.type === 'folder' && <Table id="entries" title="Entries" note={(after || file.next) && 'a part of this folder'} json={file} tools={parts} size={15} rows={file.entries} columns={entries} empty="The folder is empty." />}
+      {file?.type === 'folder' && show === 'usage' && <UsageTable path={path} />}
+      {file?.type === 'folder' && show !== 'usage' && <Table id="entries" title="Entries" note={(after || file.next) && 'a part of this folder'} json={file} tools={parts} size={15} rows={file.entries} columns={entries} empty="The folder is empty." />}
       {file && file.components.length > 0 && <Layout file={file} />}
     </>
   )

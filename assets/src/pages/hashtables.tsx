@@ -25,8 +25,8 @@ const views: Record<string, Column<HashTable>[]> = {
     figure('Memory', (t) => t.bytes, bytes),
     figure('Entries', (t) => t.count),
     figure('Buckets', (t) => t.cur),
-    figure('Load', (t) => t.theta, load),
-    figure('Longest', (t) => t.maxdep),
+    figure('Per bucket', (t) => t.theta, load),
+    figure('Longest chain', (t) => t.maxdep),
     figure('Hits', (t) => t.cache_hit),
     figure('Misses', (t) => t.cache_miss),
     figure('Evictions', (t) => t.lru_purged),
@@ -65,15 +65,15 @@ export function HashTablesPage() {
   return (
     <>
       <Verdict health={view.health} sub={view.more ? `${count(view.more)} smaller tables are left out here; choose a node to see all of its own.` : 'Pick a table to have it drawn. Large tables are counted less often, unless their node is chosen.'}>
-        <Cell name="Memory" value={sum(current, (t) => t.bytes)} say={bytes}>{`for ${plural(sum(current, (t) => t.count) ?? 0, 'entry', 'entries')}`}</Cell>
-        <Cell name="Memory for nothing" value={sum(unused, (t) => t.bytes) ?? 0} say={bytes}>{`in ${plural(unused.length, 'empty table')}`}</Cell>
+        <Cell name="Memory" value={view.bytes ?? sum(current, (t) => t.bytes)} say={bytes}>{`for ${plural(view.entries ?? sum(current, (t) => t.count) ?? 0, 'entry', 'entries')}`}</Cell>
+        <Cell name="Held by empty tables" value={sum(unused, (t) => t.bytes) ?? 0} say={bytes}>{`in ${plural(unused.length, 'empty table')}`}</Cell>
         <Cell name="Longest chain" value={deepest?.maxdep}>{deepest && deepest.table}</Cell>
         <Cell name="Hits" value={hitShare(sum(current, (t) => t.cache_hit), sum(current, (t) => t.cache_miss))} say={percent}>of all searches</Cell>
       </Verdict>
       <p class="legend">Bars count buckets by the length of their chain. The marks show what an even hash gives at this load.</p>
       {chosen ? <Details of={chosen}>{cards}</Details> : cards}
       <Table id="tables" title="Tables" note="the largest first" json={json} tools={tools} rows={tables} columns={[...who, ...(Object.hasOwn(views, shown) ? views[shown]! : views.use!)]} empty={problem ?? 'None.'} />
-      <Plots id="past" title="All tables over time" of="cluster" rows={past} />
+      <Plots id="past" title="All tables of all nodes over time" of="cluster" rows={past} />
     </>
   )
 }
@@ -96,7 +96,7 @@ function Card({ table: t, chosen }: { table: HashTable; chosen: boolean }) {
         {fact('Memory', t.bytes, bytes)}
         {fact('Entries', t.count)}
         {fact('Buckets', t.cur)}
-        {fact('Load', t.theta, load)}
+        {fact('Per bucket', t.theta, load)}
       </dl>
       <p class="card-limit" title={rule}>{rule}</p>
     </section>

@@ -77,7 +77,7 @@ function spread(all: (Histogram | undefined)[]): number[] {
 /** How long requests waited, and how long clients took to answer blocking ASTs. */
 export function WaitTimes({ namespaces }: { namespaces: Namespace[] }) {
   const panel = { id: 'times', title: 'How long it took', note: 'all lock servers, since they started', json: api('locks'), tools: <Switch name="times.as" label="Form" options={forms} /> }
-  const series = Object.entries({ 'Waits for a lock': spread(namespaces.map((n) => n.wait_time)), 'Round trips of ASTs': spread(namespaces.map((n) => n.ast_time)) })
+  const series = Object.entries({ 'Waits for a lock': spread(namespaces.map((n) => n.wait_time)), 'Replies to call-backs': spread(namespaces.map((n) => n.ast_time)) })
   const label = (i: number): string => (classes[i] === Infinity ? 'longer' : nanoseconds(classes[i]!).replace(/\.\d+/, ''))
   if (useChoice('times.as') === 'table') {
     return <Table {...panel} rows={[...classes.keys()]} columns={[text('Up to', 100, (i) => classes[i], label), ...series.map(([name, counts]) => figure(name, (i: number) => counts[i]))]} />

@@ -41,8 +41,7 @@ const counts: Column<Namespace>[] = [
   figure('Converts', (n) => n.per_sec?.converted, perSecond),
   figure('Cancels', (n) => n.per_sec?.cancelled, perSecond),
   figure('Pool limit', (n) => n.pool?.limit),
-  figure('Grant plan', (n) => n.pool?.grant_plan),
-  figure('SLV', (n) => n.pool?.server_lock_volume),
+  figure('Locks planned', (n) => n.pool?.grant_plan),
 ]
 
 const conflicts: Column<Namespace>[] = [
@@ -50,9 +49,9 @@ const conflicts: Column<Namespace>[] = [
   figure('Waits', (n) => n.waited),
   figure('Wait median', (n) => took(n.wait_time, 'p50Ns'), nanoseconds),
   figure('Wait p99', (n) => took(n.wait_time, 'p99Ns'), nanoseconds),
-  figure('Blocking ASTs', (n) => n.blocking_asts),
-  figure('AST median', (n) => took(n.ast_time, 'p50Ns'), nanoseconds),
-  figure('AST p99', (n) => took(n.ast_time, 'p99Ns'), nanoseconds),
+  figure('Call-backs', (n) => n.blocking_asts),
+  figure('Reply median', (n) => took(n.ast_time, 'p50Ns'), nanoseconds),
+  figure('Reply p99', (n) => took(n.ast_time, 'p99Ns'), nanoseconds),
   figure('Contended', (n) => n.contention_events),
   figure('Timeouts', (n) => n.lock_timeouts),
   figure('Evictions', (n) => n.evictions),
@@ -62,12 +61,11 @@ const caches: Column<Namespace>[] = [
   name,
   figure('Locks', (n) => n.lock_count),
   figure('Unused', (n) => n.lock_unused_count),
-  figure('LRU size', (n) => n.lru_size),
-  figure('LRU age', (n) => n.lru_max_age, age),
+  figure('Unused limit', (n) => n.lru_size),
+  figure('Kept for', (n) => n.lru_max_age, age),
   figure('Hits', (n) => hitShare(n.lock_lru_hits, n.lock_lru_misses), percent),
   figure('Enqueue p99', (n) => took(n.ldlm_enqueue, 'p99Ns'), nanoseconds),
   figure('Called back', (n) => n.ldlm_bl_callback),
-  figure('SLV', (n) => n.pool?.server_lock_volume),
   figure('Evictions', (n) => n.evictions),
 ]
 

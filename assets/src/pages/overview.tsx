@@ -44,6 +44,7 @@ export function OverviewPage() {
   const { overview: o, health } = useStore(live)
   if (!o || !health) return <Waiting />
   const json = api('overview')
+  const copies = o.redundancy?.status.default_copies ?? 1
   const servers: Column<Node>[] = [
     text('Server', 240, (n) => n.node ?? n.host),
     state(() => 'reporting', () => 'ok'),
@@ -55,9 +56,10 @@ export function OverviewPage() {
   return (
     <>
       <Verdict health={health} sub={describe(o)}>
-        <Cell name="Space used" value={o.space && fullness(o.space)} say={percent}>
+        <Cell name="Raw space used" value={o.space && fullness(o.space)} say={percent}>
           {o.space && `${bytes(o.space.totalBytes - o.space.freeBytes)}, ${bytes(o.space.availBytes)} left`}
         </Cell>
+        <Cell name="Usable space left" value={o.usableBytes} say={bytes}>{`with ${plural(copies, 'copy', 'copies')} of a file`}</Cell>
         <SeriesCell name="Reading" series="read" say={rate} />
         <SeriesCell name="Writing" series="write" say={rate} />
         <SeriesCell name="Metadata" series="ops" say={perSecond} />

@@ -1,4 +1,4 @@
-import { Close, Details } from '../components/choice'
+import { Close, Details, Switch } from '../components/choice'
 import { ChangeButton } from '../components/dialog'
 import { Waiting } from '../components/panel'
 import { Plots, type Row } from '../components/plots'
@@ -18,10 +18,27 @@ function graceLeft(q: QuotaID, atMs: number): number | undefined {
   return ends === Infinity ? undefined : Math.max(0, ends - atMs)
 }
 
+/** A soft limit is the nearest, also while its grace time lets the use go on. */
+function ofNearestLimit({ space, inodes }: QuotaID): number | undefined {
+  const shares = [space, inodes].filter((u) => u.soft || u.hard).map((u) => u.used / (u.soft || u.hard))
+  return shares.length > 0 ? Math.max(...shares) : undefined
+}
+
+const largestColumns: Column<QuotaID>[] = [
+  text('Who', 260, nameOf),
+  figure('Space', (q) => q.space.used, bytes),
+  figure('Inodes', (q) => q.inodes.used),
+  share('Of nearest limit', ofNearestLimit, 0.8, 1),
+  text('Note', 240, (q) => (q.missing ? 'or more: a target did not answer' : undefined)),
+  buttons(110, (q) => q.id !== 0 && <ChangeButton change={limitsChange(q)}>Limit</ChangeButton>),
+]
+
+const kinds: [string, string][] = [['usr', 'Users'], ['grp', 'Groups'], ['prj', 'Projects']]
+
 const idColumns = (atMs: number): Column<QuotaID>[] => [
   link('Who', 195, (q) => nameOf(q) + (q.default ? ' (default)' : ''), (q) => here({ id: keyOf(q) })),
   state((q) => (q.tone === 'bad' ? 'at the limit' : q.above ? 'above soft' : q.near ? 'near a limit' : 'has room'), (q) => q.tone),
-  share('Of nearest limit', (q) => Math.max(q.space.share, q.inodes.share), 0.8, 1),
+  share('Of nearest limit', ofNearestLimit, 0.8, 1),
   figure('Space', (q) => q.space.used, bytes),
   figure('Soft', (q) => q.space.soft || undefined, bytes),
   figure('Hard', (q) => q.space.hard || undefined, bytes),
@@ -32,7 +49,7 @@ const idColumns = (atMs: number): Column<QuotaID>[] => [
   buttons(80, (q) => <ChangeButton change={limitsChange(q)}>Edit</ChangeButton>),
 ]
 
-const shares: Column<QuotaShare>[] = [
+const byTarget: Column<QuotaShare>[] = [
   text('Target', 200, (t) => t.name + (t.missing ? ' (did not answer)' : '')),
   figure('Used', (t) => (t.missing ? undefined : t.bytes), bytes),
   figure('Granted', (t) => t.granted, bytes),
@@ -56,7 +73,7 @@ export function QuotaPage() {
   const json = api('quota')
   // Not from the live feed: this route is passed on to the quota master, wherever that runs.
   const { answer: view, problem } = useAnswer<Quota>(json, 2500)
-  const chosen = useChoice('id')
+  const [chosen, kind] = [useChoice('id'), useChoice('largest.of', 'usr')]
   if (!view) return <Waiting problem={problem} />
   const { ids } = view
   const one = ids.find((q) => keyOf(q) === chosen)
@@ -74,9 +91,12 @@ export function QuotaPage() {
       {one && (
         <Details of={chosen}>
           <Plots id="usage" title={nameOf(one)} of={chosen} sparse rows={usage} tools={<Close name="id" />} />
-          <Table id="shares" title="By target" note={`${bytes(one.granted)} granted, qunit ${bytes(one.qunit)}`} json={json} rows={one.targets} columns={shares} />
+          <Table id="shares" title="By target" note={`${bytes(one.granted)} granted, qunit ${bytes(one.qunit)}`} json={json} rows={one.targets} columns={byTarget} />
         </Details>
       )}
+      <Table id="largest" title="Who uses the most" note="with or without limits" json={json} rows={(view.largest ?? []).filter((q) => q.kind === kind)} columns={largestColumns}
+        tools={<Switch name="largest.of" label="Kind" options={kinds} />} empty={view.largest_problem ?? 'Nobody uses anything.'} />
+      <p class="legend">Space counts every copy: a file of 1 GiB with two copies uses 2 GiB of its owner's quota.</p>
       <Table id="grace" title="Grace times" note="how long a soft limit may be exceeded" json={json} rows={view.grace ?? []} columns={graces} />
       <Plots id="all" title="The whole file system" of="cluster" rows={usage} />
     </>
