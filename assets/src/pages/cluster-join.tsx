@@ -31,7 +31,7 @@ export function join(role: Role): Change {
     async plan(value) {
       const before = await send<Site>('GET', api('cluster'))
       const typed = (name: string): string => value(name).trim()
-      const osts = typed('osts').split(',').map((dir) => dir.trim()).filter(Boolean)
+      const osts = typed('osts').split(',').map((ost) => ost.trim()).filter(Boolean)
       const body = { role, osts, dir: typed('dir'), name: typed('name'), ttlSec: typed('ttl'), listen: typed('listen'), root: !!value('root'), service: !!value('service') }
       return preview('POST', 'cluster/join', body, (done) => <Arrival command={done!.paste!} role={role === 'host' ? 'mds' : role} before={before.processes} />)
     },
