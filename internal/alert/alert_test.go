@@ -65,6 +65,10 @@ func TestLedger(t *testing.T) {
 			[]look{{seconds: 20, findings: down}, {seconds: 20, findings: worse}, {seconds: 60, findings: down}, {seconds: 60}},
 			[]string{begins, "a begins critical OST1", "a ends critical OST1"},
 		},
+		"a failover that counts for long": {
+			[]look{{seconds: 20, findings: down}, {seconds: 60, findings: worse, partial: true, failover: true}, {seconds: 60, findings: down}},
+			[]string{begins},
+		},
 		"becomes an effect": {
 			[]look{{seconds: 20, findings: []admin.Finding{degraded}}, {seconds: 60, findings: cause}},
 			[]string{"a begins warning FS", begins},
@@ -129,9 +133,20 @@ type memoryStore struct {
 	err     error
 	release chan struct{}
 	text    []byte
+	// unreadable is how many loads fail.
+	unreadable int
 }
 
-func (s *memoryStore) Load() ([]byte, error) { return s.text, nil }
+func (s *memoryStore) Load() ([]byte, error) {
+	if s.release != nil && s.unreadable > 0 {
+		<-s.release
+	}
+	if s.unreadable > 0 {
+		s.unreadable--
+		return nil, status.IO
+	}
+	return s.text, nil
+}
 
 func (s *memoryStore) Save(_ context.Context, text []byte) error {
 	if s.release != nil {
@@ -216,6 +231,27 @@ func TestOnlyADeposedLeaderKeepsSilent(t *testing.T) {
 		if got := h.received(); len(got) != c.want {
 			t.Errorf("%s: %q", name, got)
 		}
+	}
+}
+
+func TestAFailedLoadLosesNoMessage(t *testing.T) {
+	h, to := serveHook(t, http.StatusInternalServerError)
+	store := new(memoryStore)
+	watch(t, store, to, 2)
+	store.unreadable = 1
+	watch(t, store, to, 4)
+	if got := h.received(); len(got) != 2 || got[0]["id"] != got[1]["id"] {
+		t.Errorf("%q", got)
+	}
+}
+
+func TestALoadThatHangsHoldsUpNoAlert(t *testing.T) {
+	h, to := serveHook(t)
+	store := &memoryStore{release: make(chan struct{}), unreadable: 1}
+	defer close(store.release)
+	watch(t, store, to, 2)
+	if got := h.received(); len(got) != 1 {
+		t.Errorf("%q", got)
 	}
 }
 

@@ -8,7 +8,7 @@
 //   - shared ledger: the leader's, which the MGS stores, so that the next leader repeats nothing.
 //   - own ledger: a replica's for the one alert that no leader can send, which is that the MDT is not served.
 //
-// Invariant: a destination gets the messages of an alert in order, and an end only after a beginning.
+// Invariant: a destination gets the messages of an alert in order. An end lacks its beginning only if a full outbox has dropped that.
 //
 // Invariant: a message is in a stored ledger before it is sent, unless storing fails. So a crash can repeat a message, under the
 // same ID, and cannot lose one.

@@ -62,7 +62,8 @@ type Observation struct {
 	Now time.Time
 	// Findings have the worst first.
 	Findings []admin.Finding
-	// Partial says that further findings may exist, so that nothing ends.
+	// Partial says that further findings may exist, so that nothing ends. An OST that is down may then look critical only because
+	// its copies are not counted yet.
 	Partial bool
 }
 
@@ -154,7 +155,7 @@ func (l *Ledger) begin(o *Observation, f *admin.Finding, destinations []string) 
 	}
 	open := &l.Open[i]
 	m.Since = open.Since
-	if open.Severity == warning && m.Severity == critical {
+	if uncounted := o.Partial && f.Kind == admin.KindTargetDown; open.Severity == warning && m.Severity == critical && !uncounted {
 		*open = Addressed{Message: m}
 	}
 	untold := slices.DeleteFunc(slices.Clone(destinations), func(name string) bool { return slices.Contains(open.To, name) })
@@ -167,6 +168,16 @@ func (l *Ledger) enqueue(m Message, to []string) {
 		l.Outbox = append(l.Outbox, Addressed{m, slices.Clone(to)})
 		l.Outbox = l.Outbox[max(len(l.Outbox)-outboxMax, 0):]
 	}
+}
+
+// merge adds what was announced before the ledger began.
+func (l *Ledger) merge(older *Ledger) {
+	for _, a := range older.Open {
+		if !slices.ContainsFunc(l.Open, func(b Addressed) bool { return a.key() == b.key() }) {
+			l.Open = append(l.Open, a)
+		}
+	}
+	l.Outbox = slices.Concat(older.Outbox, l.Outbox)
 }
 
 // Waiting returns the messages that a destination lacks, oldest first.

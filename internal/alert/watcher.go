@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// saveTime bounds the wait for a ledger's store. A disk that hangs must not hold up the alert about itself.
-	saveTime = 2 * time.Second
+	// storeTime bounds each wait for a ledger's store. A disk that hangs must not hold up the alert about itself.
+	storeTime = 2 * time.Second
 	// The pause after a failed delivery doubles from firstPause to pauseMax.
 	firstPause = 5 * time.Second
 	pauseMax   = 5 * time.Minute
@@ -34,12 +34,20 @@ type Watcher struct {
 	log   *slog.Logger
 
 	ledger Ledger
-	loaded bool
-	saved  []byte
-	saving chan error // the result of a Save that has outlasted saveTime; nil without one
+	// Until a Load has succeeded, alerts are sent and nothing is saved. loading gets the result of the one that runs, and is nil without one.
+	loaded  bool
+	loading chan stored
+	saved   []byte     // what the store has; nil if that is not known
+	saving  chan error // the result of a Save that has outlasted storeTime; nil without one
 
 	mu     sync.Mutex
 	queues map[string]queue // by destination; replaced whole; guarded by mu
+}
+
+// stored is the result of a Load.
+type stored struct {
+	text []byte
+	err  error
 }
 
 // queue is the state of the delivery to one destination.
@@ -66,16 +74,41 @@ func (w *Watcher) Step(ctx context.Context, o *Observation, all Destinations) {
 }
 
 func (w *Watcher) load() {
-	w.loaded, w.saved = true, []byte("{}")
-	text, err := w.store.Load()
-	if err == nil && text != nil {
-		w.saved = text
-		err = json.Unmarshal(text, &w.ledger)
+	if w.loading == nil {
+		result := make(chan stored, 1)
+		w.loading = result
+		go func() {
+			text, err := w.store.Load()
+			result <- stored{text, err}
+		}()
 	}
-	if err != nil {
-		w.ledger = Ledger{}
-		w.log.Warn("which alerts were sent is not known: some may be repeated", "err", err)
+	var s stored
+	select {
+	case s = <-w.loading:
+		w.loading = nil
+	case <-time.After(storeTime):
+		s.err = context.DeadlineExceeded
 	}
+	if s.err == nil {
+		w.loaded, w.saved = true, s.text
+		s.err = w.adopt(s.text)
+	}
+	if s.err != nil {
+		w.log.Warn("which alerts were sent is not known: some may be repeated", "err", s.err)
+	}
+}
+
+func (w *Watcher) adopt(text []byte) error {
+	if text == nil {
+		w.saved = []byte("{}")
+		return nil
+	}
+	var older Ledger
+	if err := json.Unmarshal(text, &older); err != nil {
+		return err
+	}
+	w.ledger.merge(&older)
+	return nil
 }
 
 // save stores the ledger if it has changed, and reports whether its messages are still this process's to send.
@@ -84,14 +117,14 @@ func (w *Watcher) save(ctx context.Context) bool {
 	if err != nil {
 		panic(err) // texts, and times before the year 10000
 	}
-	if w.saving != nil && len(w.saving) == 0 {
+	if !w.loaded || (w.saving != nil && len(w.saving) == 0) {
 		return ctx.Err() == nil
 	}
 	if w.saving == nil && bytes.Equal(text, w.saved) {
 		return ctx.Err() == nil
 	}
 	// A message that was just delivered is saved as such also while the process stops.
-	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveTime)
+	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTime)
 	defer cancel()
 	done := make(chan error, 1)
 	go func() { done <- w.store.Save(limited, text) }()

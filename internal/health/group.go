@@ -78,8 +78,11 @@ func CheckGroup(s *membership.Status, now time.Time) (found []admin.Finding) {
 
 // NotServed is the finding of a process that knows that no replica serves the MDT. It has one kind and subject whatever the cause,
 // so that it is one alert until the MDT is back.
-func (r *Report) NotServed() admin.Finding {
+func (r *Report) NotServed(group *membership.Status) admin.Finding {
 	f := admin.Critical.Finding(admin.KindMDTUnavailable, "The MDT", "is not served", "Run strake status on the hosts of its replicas.")
+	if all, up := group.Voters(); all > 2 && up <= all/2 {
+		f.Title += ", unless " + phrase.Printable(group.Self) + " is only cut off from a majority"
+	}
 	if len(r.Health.Findings) > 0 {
 		cause := &r.Health.Findings[0]
 		f.Title += ". " + cause.Subject + " " + cause.Title

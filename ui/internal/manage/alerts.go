@@ -62,7 +62,7 @@ func (m *Manager) watch(ctx context.Context) {
 		}
 		o := &alert.Observation{Origin: m.origin(), Now: time.Now(), Partial: !served}
 		if !served && speaksFor(&group) {
-			o.Findings = []admin.Finding{report.NotServed()}
+			o.Findings = []admin.Finding{report.NotServed(&group)}
 		}
 		own.Step(ctx, o, known.Destinations)
 	}
