@@ -81,8 +81,9 @@ type Options struct {
 	// Manage carries out a request about accounts, alerts or maintenance, and ChangeGroup "transfer" or "remove" for a replica. Both may be nil.
 	Manage      func(ctx context.Context, q manage.Request) (manage.Reply, error)
 	ChangeGroup func(ctx context.Context, verb, node string) error
-	// Accounts returns who may log in beside the holder of the secrets in Dir. With fresh it may wait, briefly, for the newest. It may be nil.
-	Accounts func(ctx context.Context, fresh bool) account.Book
+	// Accounts returns who may log in beside the holder of the secrets in Dir. With fresh it waits, briefly, for the leader to confirm
+	// them. It may be nil.
+	Accounts func(ctx context.Context, fresh bool) (_ account.Book, confirmed bool)
 	// AdminJobs are those of the server in this process, for drains, rebalances and backups. It may be nil.
 	AdminJobs *admin.Jobs
 	// Browse finds a file or folder, with at most limit entries behind the place after; nil on a process without the metadata target.

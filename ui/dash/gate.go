@@ -1,6 +1,7 @@
 package dash
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -8,8 +9,10 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -46,7 +49,7 @@ const (
 // gate knows who is logged in. Sessions are in memory: a restart ends them, and so does a new password or token.
 type gate struct {
 	secrets  *secrets
-	accounts func(ctx context.Context, fresh bool) account.Book // may be nil
+	accounts func(ctx context.Context, fresh bool) (_ account.Book, confirmed bool) // may be nil
 	loopback bool
 	cookie   string
 	seal     [32]byte // makes the token of a session from its name
@@ -112,7 +115,7 @@ func (g *gate) session(r *http.Request, now time.Time) *login {
 	g.mu.Lock()
 	l := g.sessions[keyOf(c.Value)]
 	g.mu.Unlock()
-	if l == nil || now.After(l.ends) || !g.isCurrent(r.Context(), l.account, false) {
+	if l == nil || now.After(l.ends) || !g.isCurrent(r.Context(), l.account) {
 		return nil
 	}
 	if l.account == secretHolder() && l.stamp != g.secrets.stamp() {
@@ -179,13 +182,16 @@ func notFromHere() error {
 	return echo.NewHTTPError(http.StatusForbidden, "Only the dashboard of the MDS may do that on other nodes; open that one.")
 }
 
+// dropOldestLocked ends a session of the account that has the most, so that a script which logs in for each request ends only its own.
 func (g *gate) dropOldestLocked() {
-	oldest := ""
-	for k, l := range g.sessions {
-		if oldest == "" || l.ends.Before(g.sessions[oldest].ends) {
-			oldest = k
-		}
+	count := map[string]int{}
+	for _, l := range g.sessions {
+		count[l.account.Name]++
 	}
+	oldest := slices.MinFunc(slices.Collect(maps.Keys(g.sessions)), func(x, y string) int {
+		a, b := g.sessions[x], g.sessions[y]
+		return cmp.Or(cmp.Compare(count[b.account.Name], count[a.account.Name]), a.ends.Compare(b.ends))
+	})
 	delete(g.sessions, oldest)
 }
 

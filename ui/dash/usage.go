@@ -3,6 +3,7 @@ package dash
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
@@ -28,6 +29,8 @@ const (
 	usageRows = 200
 	// usageLinksMax bounds the files with several links that a scan remembers. Further ones count once for each link.
 	usageLinksMax = 1 << 20
+	// usageBelowMax bounds the subdirectories that get a total of their own.
+	usageBelowMax = 100_000
 )
 
 // usageView is the JSON of /api/v1/usage: what fills a directory.
@@ -134,14 +137,23 @@ func (u *usageScans) of(path string, now time.Time) *usageScan {
 	return s
 }
 
-// close ends all scans. Precondition: no request is served any more.
+// close ends all scans. It does not wait long for one, since a read of a disk that hangs cannot be ended.
+// Precondition: no request is served any more.
 func (u *usageScans) close() {
 	u.mu.Lock()
 	for _, s := range u.byPath {
 		s.cancel()
 	}
 	u.mu.Unlock()
-	u.running.Wait()
+	ended := make(chan struct{})
+	go func() {
+		u.running.Wait()
+		close(ended)
+	}()
+	select {
+	case <-ended:
+	case <-time.After(usagePatience):
+	}
 }
 
 func (s *usageScan) asked() time.Time {
@@ -213,9 +225,13 @@ func (s *usageScan) count(e *FileEntry, into *usageTotal) *usageTotal {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if into == nil && e.Type == "folder" {
+	switch {
+	case into != nil || e.Type != "folder":
+	case len(s.below) < usageBelowMax:
 		into = new(usageTotal)
 		s.below[e.Name] = into
+	case s.problem == nil:
+		s.problem = fmt.Errorf("only %d subdirectories are told apart, and the others count as the directory's own: use lfs du", usageBelowMax)
 	}
 	into = cmp.Or(into, &s.own)
 	into.add(e)

@@ -24,16 +24,32 @@ func (g *gate) book(ctx context.Context, fresh bool) account.Book {
 	if g.accounts == nil {
 		return nil
 	}
-	return g.accounts(ctx, fresh)
+	book, _ := g.accounts(ctx, fresh)
+	return book
 }
 
 // isCurrent reports whether an account is still as it was when it logged in.
-func (g *gate) isCurrent(ctx context.Context, a account.Account, fresh bool) bool {
+func (g *gate) isCurrent(ctx context.Context, a account.Account) bool {
 	if a == secretHolder() {
 		return true
 	}
-	now, err := g.book(ctx, fresh).Find(a.Name)
+	now, err := g.book(ctx, false).Find(a.Name)
 	return err == nil && now == a
+}
+
+// confirm asks the leader about an account before a change, so that one that was removed can make none at a follower.
+func (g *gate) confirm(ctx context.Context, a account.Account) error {
+	if a == secretHolder() {
+		return nil
+	}
+	if _, confirmed := g.accounts(ctx, true); !confirmed {
+		return echo.NewHTTPError(http.StatusServiceUnavailable,
+			"no leader confirms the account "+a.Name+"; try again, or log in with what is in "+g.secrets.hint())
+	}
+	if !g.isCurrent(ctx, a) {
+		return echo.NewHTTPError(http.StatusUnauthorized, "the account "+a.Name+" was changed or removed; log in again")
+	}
+	return nil
 }
 
 // byToken finds who has a token. A token cannot be guessed, so others' failures do not lock it out.
@@ -66,11 +82,10 @@ func (g *gate) admit(r *http.Request, who access, now time.Time) (nobody account
 	if a.Role != account.Admin {
 		return nobody, echo.NewHTTPError(http.StatusForbidden, "the account "+a.Name+" is a viewer; this needs the role admin")
 	}
-	// The leader is asked before a change, so that an account that was removed can make none at a follower.
-	if changes := r.Method != http.MethodGet && r.Method != http.MethodHead; changes && !g.isCurrent(r.Context(), a, true) {
-		return nobody, echo.NewHTTPError(http.StatusUnauthorized, "the account "+a.Name+" was changed or removed; log in again")
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+		return a, nil
 	}
-	return a, nil
+	return a, g.confirm(r.Context(), a)
 }
 
 // loginToRead is false only for those who connect from this host by themselves.

@@ -28,7 +28,7 @@ type staffed struct {
 	viewer, admin string // tokens
 
 	mu            sync.Mutex
-	leaders, copy account.Book // guarded by mu
+	leaders, copy account.Book // leaders is nil while the follower is cut off; guarded by mu
 }
 
 func newStaffed(t *testing.T, proxies ...netip.Addr) *staffed {
@@ -36,13 +36,14 @@ func newStaffed(t *testing.T, proxies ...netip.Addr) *staffed {
 	s.leaders = account.Book{{Name: "ann", Role: account.Admin}, {Name: "vic", Role: account.Viewer}}
 	s.admin, s.leaders[0].TokenHash = account.NewToken()
 	s.viewer, s.leaders[1].TokenHash = account.NewToken()
-	accounts := func(_ context.Context, fresh bool) account.Book {
+	accounts := func(_ context.Context, fresh bool) (account.Book, bool) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if fresh {
+		confirmed := fresh && s.leaders != nil
+		if confirmed {
 			s.copy = s.leaders
 		}
-		return s.copy
+		return s.copy, confirmed
 	}
 	registry := stats.NewRegistry()
 	registry.Param("knob", "For the test.", func() string { return "" }, func(string) error { return nil })
@@ -130,6 +131,28 @@ func TestRemovedAccountChangesNothingAtAFollower(t *testing.T) {
 	if events := s.opts.Registry.Events(0); len(events) != 1 || events[0].By != "ann at 127.0.0.1" {
 		t.Errorf("%+v", events)
 	}
+}
+
+func TestNoAccountChangesAnythingAtACutOffFollower(t *testing.T) {
+	s := newStaffed(t)
+	s.want(http.StatusOK, http.MethodPut, "/api/v1/params", turnKnob, "Authorization", "Bearer "+s.admin)
+	s.mu.Lock()
+	s.leaders = nil
+	s.mu.Unlock()
+	s.want(http.StatusServiceUnavailable, http.MethodPut, "/api/v1/params", turnKnob, "Authorization", "Bearer "+s.admin)
+}
+
+func TestAViewersLoginsEndNoOtherSession(t *testing.T) {
+	s := newStaffed(t)
+	var session sessionView
+	login, said := s.send(http.MethodPost, "/api/v1/session", `{"secret":"`+s.admin+`"}`)
+	if err := json.Unmarshal([]byte(said), &session); err != nil {
+		t.Fatal(err)
+	}
+	for range sessionsMax {
+		s.send(http.MethodPost, "/api/v1/session", `{"secret":"`+s.viewer+`"}`)
+	}
+	s.want(http.StatusOK, http.MethodPut, "/api/v1/params", turnKnob, "Cookie", login.Cookies()[0].String(), csrfHeader, session.CSRF)
 }
 
 func TestBehindAReverseProxy(t *testing.T) {

@@ -31,11 +31,11 @@ func (p *Process) manage(ctx context.Context, q manage.Request) (manage.Reply, e
 	return m.Do(ctx, q)
 }
 
-func (p *Process) accounts(ctx context.Context, fresh bool) account.Book {
+func (p *Process) accounts(ctx context.Context, fresh bool) (_ account.Book, confirmed bool) {
 	if m := p.manager.Load(); m != nil {
 		return m.Accounts(ctx, fresh)
 	}
-	return nil
+	return nil, false
 }
 
 // upkeep is for the report of the process that serves the MDT.

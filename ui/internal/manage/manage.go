@@ -110,7 +110,7 @@ const (
 // Start starts a manager. Close must follow.
 func Start(o Options) *Manager {
 	m := &Manager{o: o, changing: semaphore.NewWeighted(1)}
-	m.mirror = mirror{node: o.Node, documents: o.Documents, wanted: make(chan chan struct{})}
+	m.mirror = mirror{node: o.Node, documents: o.Documents, wanted: make(chan chan bool)}
 	o.Node.HandleAtLeader(verbSettings, func(context.Context, json.RawMessage) (any, error) { return readSettings(o.Documents) })
 	o.Node.HandleAtLeader(verbRequest, func(ctx context.Context, in json.RawMessage) (any, error) {
 		var q Request
@@ -143,12 +143,10 @@ func (m *Manager) Close() {
 	}
 }
 
-// Accounts returns the accounts from memory. With fresh it first asks the leader, for two seconds at most.
-func (m *Manager) Accounts(ctx context.Context, fresh bool) account.Book {
-	if fresh {
-		m.mirror.refresh(ctx)
-	}
-	return m.mirror.current().Accounts
+// Accounts returns the accounts from memory. With fresh it first asks the leader, for two seconds at most, and confirmed says that it has replied.
+func (m *Manager) Accounts(ctx context.Context, fresh bool) (_ account.Book, confirmed bool) {
+	confirmed = fresh && m.mirror.refresh(ctx)
+	return m.mirror.current().Accounts, confirmed
 }
 
 // Do carries out a request. What it changes is on disk when it returns.

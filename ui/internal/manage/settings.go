@@ -48,8 +48,8 @@ func writeSettings(ctx context.Context, d Documents, s *settings) error {
 type mirror struct {
 	node      Node
 	documents Documents
-	// wanted takes a channel that is closed after the next fetch.
-	wanted chan chan struct{}
+	// wanted takes a channel of capacity 1, which gets the result of the next fetch.
+	wanted chan chan bool
 	last   atomic.Pointer[settings] // nil until a fetch has succeeded
 }
 
@@ -66,8 +66,7 @@ func (m *mirror) run(ctx context.Context) {
 	for m.fetch(ctx); ctx.Err() == nil; {
 		select {
 		case done := <-m.wanted:
-			m.fetch(ctx)
-			close(done)
+			done <- m.fetch(ctx)
 		case <-time.After(mirrorEvery):
 			m.fetch(ctx)
 		case <-ctx.Done():
@@ -75,33 +74,36 @@ func (m *mirror) run(ctx context.Context) {
 	}
 }
 
-// fetch asks the leader. Without one, a process that knows nothing yet reads its own tables.
-func (m *mirror) fetch(ctx context.Context) {
+// fetch reports whether the leader has replied. Without that, a process that knows nothing yet reads its own tables.
+func (m *mirror) fetch(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, refreshTime)
 	defer cancel()
 	if s := new(settings); m.node.Replicas().Serving && m.node.AskLeader(ctx, verbSettings, struct{}{}, s) == nil {
 		m.last.Store(s)
-		return
+		return true
 	}
 	if m.last.Load() != nil {
-		return
+		return false
 	}
 	if s, err := readSettings(m.documents); err == nil {
 		m.last.Store(s)
 	}
+	return false
 }
 
-// refresh waits for a fetch that begins after the call, for refreshTime at most.
-func (m *mirror) refresh(ctx context.Context) {
+// refresh waits for a fetch that begins after the call, for refreshTime at most, and reports whether the leader has replied.
+func (m *mirror) refresh(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, refreshTime)
 	defer cancel()
-	done := make(chan struct{})
+	done := make(chan bool, 1)
 	select {
 	case m.wanted <- done:
 	case <-ctx.Done():
 	}
 	select {
-	case <-done:
+	case replied := <-done:
+		return replied
 	case <-ctx.Done():
+		return false
 	}
 }
