@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -50,6 +51,7 @@ type maintainer struct {
 	turn   *semaphore.Weighted
 	window atomic.Pointer[maintenance.Window]
 	opened chan struct{} // capacity 1
+	loaded bool          // guarded by turn
 }
 
 func newMaintainer(m *mds) *maintainer {
@@ -61,19 +63,30 @@ func newMaintainer(m *mds) *maintainer {
 // load takes over the window of the MDT's last start. Precondition: the OSTs are entered, and the healer does not run yet.
 func (k *maintainer) load() {
 	defer k.turn.Release(1)
-	if k.m.mgs == nil {
-		return
+	if err := k.loadOnce(); err != nil {
+		k.m.n.log.Warn("rebuilds and alerts are held for no host", "err", err)
 	}
-	var w *maintenance.Window
+}
+
+// loadOnce does nothing after it has succeeded. Precondition: turn is held.
+func (k *maintainer) loadOnce() error {
+	if k.loaded || k.m.mgs == nil {
+		return nil
+	}
 	text, err := k.m.n.Documents().Read(windowDocument)
-	if text != nil {
-		err = json.Unmarshal(text, &w)
-	}
 	if err != nil {
-		k.m.n.log.Warn("whether a host is in maintenance is not known: none counts as such", "err", err)
-		return
+		return fmt.Errorf("reading which host is in maintenance: %w", err)
+	}
+	k.loaded = true
+	if text == nil {
+		return nil
+	}
+	w := new(maintenance.Window)
+	if err := json.Unmarshal(text, w); err != nil {
+		return fmt.Errorf("the record of the host in maintenance is damaged, and is ignored: %w", err)
 	}
 	k.apply(w)
+	return nil
 }
 
 // apply puts a window, or nil, in force.
@@ -146,6 +159,9 @@ func (k *maintainer) cluster() *maintenance.Cluster {
 		o := maintenance.OST{Name: string(t.Name), Index: t.Index, Hostname: hostOf(string(t.Server)), Address: Place(t)}
 		o.Node = names[auth.FormatID(t.Node)]
 		o.Up, o.Open = m.healer.Serves(layout.OSTIndex(t.Index))
+		if link := m.objects.OST(layout.OSTIndex(t.Index)); link != nil {
+			o.Instance = link.Status().Instance
+		}
 		c.OSTs = append(c.OSTs, o)
 	}
 	return c
@@ -159,13 +175,17 @@ func (k *maintainer) obey(ctx context.Context, q maintenance.Order) (v maintenan
 		return v, err
 	}
 	defer k.turn.Release(1)
+	if err := k.loadOnce(); err != nil {
+		return v, err
+	}
 	c := k.cluster()
 	if q.Verb == maintenance.Status {
 		return maintenance.Verdict{Obstacles: []string{}, Window: c.Window}, nil
 	}
 	v.Host, err = c.Resolve(q.Host)
-	if leaves := q.Verb == maintenance.Leave || q.Verb == maintenance.Returned; leaves && c.Window != nil && c.Window.Covers(v.Host) {
-		v.Host, err = c.Window.Host, nil // Its servers may have changed since.
+	leaves := q.Verb == maintenance.Leave || q.Verb == maintenance.Returned
+	if (leaves || err != nil) && c.Window != nil && c.Window.Covers(v.Host) {
+		v.Host, err = c.Window.Host, nil // Its servers may have changed since, and a replica that is down does not tell its host's name.
 	}
 	if err != nil {
 		return v, err
@@ -177,6 +197,9 @@ func (k *maintainer) obey(ctx context.Context, q maintenance.Order) (v maintenan
 		v.Obstacles, err = k.enter(ctx, c, v.Host, &q)
 	case maintenance.Returned:
 		v.Obstacles, err = k.obstaclesToReturn(ctx, c, v.Host)
+		if q.Restarted {
+			v.Obstacles = append(c.ObstaclesToRestart(v.Host), v.Obstacles...)
+		}
 	case maintenance.Leave:
 		err = k.leave(ctx, v.Host, q.By)
 	}
@@ -218,7 +241,8 @@ func (k *maintainer) obstaclesToStop(ctx context.Context, c *maintenance.Cluster
 	if files.Unusable, err = k.m.healer.UnusableWithout(ctx, osts); err != nil {
 		return nil, err
 	}
-	return c.ObstaclesToStop(h, files), nil
+	now := k.cluster()
+	return append(now.ObstaclesToStop(h, files), now.ObstaclesSince(c)...), nil
 }
 
 func (k *maintainer) obstaclesToReturn(ctx context.Context, c *maintenance.Cluster, h maintenance.Host) (_ []string, err error) {
@@ -235,9 +259,13 @@ func (k *maintainer) obstaclesToReturn(ctx context.Context, c *maintenance.Clust
 func (k *maintainer) enter(ctx context.Context, c *maintenance.Cluster, h maintenance.Host, q *maintenance.Order) ([]string, error) {
 	now := k.m.n.now().UTC().Truncate(time.Second)
 	w := &maintenance.Window{Host: h, Expected: c.Expected(h), By: q.By, Since: now, Until: now.Add(cmp.Or(q.For, maintenance.DefaultDuration))}
+	w.Instances = c.Instances(h)
 	if old := c.Window; old != nil {
-		if !old.Covers(h) || old.By != q.By {
+		if !old.Covers(h) {
 			return []string{old.String()}, nil
+		}
+		if old.By != q.By && !q.Force {
+			return []string{old.String() + ", or take it over with --force"}, nil
 		}
 		w.Expected, w.Since = old.Expected, old.Since
 	}

@@ -54,6 +54,8 @@ type Window struct {
 	By       string    `json:"by"`
 	Since    time.Time `json:"since"`
 	Until    time.Time `json:"until"`
+	// Instances are those of the replicas and OSTs, by name, when the window was opened or renewed.
+	Instances map[string]string `json:"instances,omitempty"`
 }
 
 // Verdict is the reply to each question and order about a host.
@@ -75,6 +77,8 @@ type OST struct {
 	Hostname, Address, Node string
 	// Up says that the MDT reaches it, and Open that it takes new objects.
 	Up, Open bool
+	// Instance differs with each start of the OST.
+	Instance uint64
 }
 
 // Cluster is what the leader knows of the servers.
@@ -159,7 +163,7 @@ func (c *Cluster) ObstaclesToStop(h Host, files Files) (obstacles []string) {
 	}
 	if files.Unusable > 0 {
 		obstacles = append(obstacles, phrase.Count(files.Unusable, "file", "files")+" would have no usable copy. "+
-			"Wait if lctl rebuild_status shows a rebuild, start the OSTs that it shows as down, or give the files copies with lfs mirror extend")
+			"Wait if lctl rebuild_status shows a rebuild, start or activate the OSTs that are out of use, or give the files copies with lfs mirror extend")
 	}
 	if files.Unverified > 0 {
 		obstacles = append(obstacles, unverified(files))
@@ -227,6 +231,59 @@ func (c *Cluster) Expected(h Host) (names []string) {
 	return names
 }
 
+// Instances returns, by name, a text for each of the host's servers that is up. It differs with each start of that server.
+func (c *Cluster) Instances(h Host) map[string]string {
+	instances := map[string]string{}
+	for i := range c.Group.Replicas {
+		if r := &c.Group.Replicas[i]; r.Instance != 0 && slices.Contains(h.Replicas, r.Node) {
+			instances[r.Node] = fmt.Sprintf("%x", r.Instance)
+		}
+	}
+	for _, o := range c.OSTs {
+		if o.Up && slices.Contains(h.OSTs, o.Name) {
+			instances[o.Name] = fmt.Sprintf("%x", o.Instance)
+		}
+	}
+	return instances
+}
+
+// ObstaclesToRestart names the servers of a host in maintenance that have run ever since it was entered. A host that has only been told
+// to reboot looks like one that is back.
+func (c *Cluster) ObstaclesToRestart(h Host) []string {
+	if c.Window == nil || !c.Window.Covers(h) {
+		return nil
+	}
+	var running []string
+	for name, instance := range c.Instances(h) {
+		if c.Window.Instances[name] == instance {
+			running = append(running, name)
+		}
+	}
+	if len(running) == 0 {
+		return nil
+	}
+	slices.Sort(running)
+	return []string{"not restarted yet: " + nameSome(running)}
+}
+
+// ObstaclesSince names the OSTs that have gone down since an earlier look. A count of files that has begun before does not know of them.
+func (c *Cluster) ObstaclesSince(before *Cluster) []string {
+	down := map[string]bool{}
+	for _, o := range c.OSTs {
+		down[o.Name] = !o.Up
+	}
+	var gone []string
+	for _, o := range before.OSTs {
+		if o.Up && down[o.Name] {
+			gone = append(gone, o.Name)
+		}
+	}
+	if len(gone) == 0 {
+		return nil
+	}
+	return []string{nameSome(gone) + " went down during the check: ask again"}
+}
+
 // ObstaclesToReturn says why a host is not back in full.
 func (c *Cluster) ObstaclesToReturn(h Host, copies *redundancy.Status, files Files) (obstacles []string) {
 	expected := h.OSTs
@@ -235,7 +292,7 @@ func (c *Cluster) ObstaclesToReturn(h Host, copies *redundancy.Status, files Fil
 	}
 	for i := range c.Group.Replicas {
 		if r := &c.Group.Replicas[i]; slices.Contains(h.Replicas, r.Node) && !sound(r) {
-			obstacles = append(obstacles, "the replica "+r.Node+" is down or has not caught up: see lctl replica_status")
+			obstacles = append(obstacles, "the replica "+r.Node+" is down or behind, or its disk is full or hangs: see lctl replica_status")
 		}
 	}
 	var down []string

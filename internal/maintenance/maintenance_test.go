@@ -85,6 +85,36 @@ func TestSuccessorHasASoundDisk(t *testing.T) {
 	}
 }
 
+func TestOnlyANewStartIsARestart(t *testing.T) {
+	c := threeHosts()
+	c.Group.Replicas[0].Instance = 1
+	h, _ := c.Resolve("h1")
+	c.Window = &Window{Host: h, Instances: c.Instances(h)}
+	for _, step := range []struct {
+		restart func()
+		want    string
+	}{
+		{func() {}, "not restarted yet: OST1, OST4, mds1"},
+		{func() { c.OSTs[0].Instance++ }, "not restarted yet: OST4, mds1"},
+		{func() { c.OSTs[3].Instance++ }, "not restarted yet: mds1"},
+		{func() { c.Group.Replicas[0].Instance++ }, ""},
+	} {
+		step.restart()
+		if got := strings.Join(c.ObstaclesToRestart(h), "; "); got != step.want {
+			t.Errorf("%q, want %q", got, step.want)
+		}
+	}
+}
+
+func TestAnOSTThatDiesDuringTheCheckIsAnObstacle(t *testing.T) {
+	before, now := threeHosts(), threeHosts()
+	before.OSTs[1].Up = false
+	now.OSTs[1].Up, now.OSTs[2].Up = false, false
+	if got := now.ObstaclesSince(before); len(got) != 1 || !strings.HasPrefix(got[0], "OST3 went down") {
+		t.Errorf("%q", got)
+	}
+}
+
 func TestObstaclesToReturn(t *testing.T) {
 	for name, tc := range map[string]struct {
 		change func(*Cluster, *redundancy.Status)

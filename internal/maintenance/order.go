@@ -22,7 +22,7 @@ const (
 	Status Verb = "status"
 	// Check asks whether the host may stop now.
 	Check Verb = "check"
-	// Enter opens a window if the host may stop. Whoever has opened it renews it so.
+	// Enter opens a window if the host may stop. Whoever has opened it renews it so, and another with Force.
 	Enter Verb = "enter"
 	// Returned asks whether the host is back, with its copies in sync.
 	Returned Verb = "returned"
@@ -34,9 +34,11 @@ const (
 type Order struct {
 	Verb Verb   `json:"verb"`
 	Host string `json:"host,omitempty"`
-	// For is how long the window lasts; 0 for DefaultDuration. Force opens it despite every obstacle but another window.
+	// For is how long the window lasts; 0 for DefaultDuration. Force opens it despite every obstacle but another host's window.
 	For   time.Duration `json:"for,omitempty"`
 	Force bool          `json:"force,omitempty"`
+	// Restarted makes Returned wait until each of the host's servers has started anew.
+	Restarted bool `json:"restarted,omitempty"`
 	// By names who gives the order. The process that receives it fills this in.
 	By string `json:"by,omitempty"`
 }

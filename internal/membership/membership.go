@@ -73,6 +73,8 @@ type Replica struct {
 	Role    Role   `json:"role"`
 	// Hostname is empty while the replica is down, and for one of release 0.2.0.
 	Hostname string `json:"hostname,omitempty"`
+	// Instance differs with each start of the replica, and is 0 where Hostname is empty.
+	Instance uint32 `json:"instance,omitempty"`
 	// Lag is how many committed log entries the replica has not applied.
 	Lag   uint64 `json:"lag"`
 	Voter bool   `json:"voter"`

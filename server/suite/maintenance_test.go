@@ -84,6 +84,13 @@ func TestMaintenanceSaysNoWhileAHostHasTheLastCopy(t *testing.T) {
 		t.Errorf("node list:\n%s", list)
 	}
 
+	g.ctl(g.hosts[0], "deactivate", "-P", "strake-OST0001")
+	g.mustStrake(g.hosts[0], 1, "would have no usable copy", "maintenance", "check", g.hosts[0].name)
+	g.ctl(g.hosts[0], "activate", "-P", "strake-OST0001")
+	for _, h := range g.hosts {
+		g.mustStrake(h, 0, "in sync", "maintenance", "leave", "--wait", h.name)
+	}
+
 	var entered atomic.Int32
 	var all sync.WaitGroup
 	for _, h := range g.hosts {

@@ -29,10 +29,10 @@ is in maintenance. Otherwise it says why not, and exits with status 1. It change
 	enterLong = `enter puts HOST into maintenance if check allows it, and otherwise changes nothing. The lead moves to another replica, new files avoid
 the host, its copies are not rebuilt elsewhere, and its being down is no alert. One host at a time can be in maintenance.
 
-Maintenance ends with leave, or by itself after --for. To renew it, enter again.`
+Maintenance ends with leave, or by itself after --for. To renew it, enter again. From another host or account that needs --force.`
 
 	leaveLong = `leave ends the maintenance of HOST. With --wait it first waits until the host's targets are up, its replica has caught up, and all copies
-are in sync.`
+are in sync. A host that has only been told to reboot still looks so: --restarted also waits until each of its servers has started anew.`
 )
 
 // askAgain is the pause between two questions of --wait.
@@ -63,6 +63,7 @@ func NewMaintenanceCommand() *cobra.Command {
 	enter.Flags().BoolVar(&m.order.Force, "force", false, "enter although applications will wait while the host is down")
 	leave := verb("leave HOST", "take a host back into service", leaveLong, m.leave)
 	leave.Flags().BoolVar(&m.wait, "wait", false, "wait until the host is back and all copies are in sync")
+	leave.Flags().BoolVar(&m.order.Restarted, "restarted", false, "as --wait, and wait until its servers have been restarted since enter")
 	show := &cobra.Command{Use: "status", Short: "show which host is in maintenance", Args: cobra.NoArgs, RunE: m.status}
 	show.Flags().BoolVar(&m.asJSON, "json", false, "print the result as JSON")
 	return group("maintenance", "stop and restart hosts without stopping jobs", m.home, check, enter, leave, show)
@@ -103,6 +104,7 @@ func (m *maintainer) enter(c *cobra.Command) error {
 
 func (m *maintainer) leave(c *cobra.Command) error {
 	said := " is in service"
+	m.wait = m.wait || m.order.Restarted
 	if m.wait {
 		if _, err := m.ask(c, maintenance.Returned); err != nil {
 			return err

@@ -533,6 +533,7 @@ export interface MaintenanceHost {
 export interface MaintenanceWindow {
   by: string
   expected?: string[]
+  instances?: Record<string, string>
   name: string
   osts?: string[]
   replicas?: string[]

@@ -13,7 +13,7 @@ import (
 // This file tells what it would mean to stop some OSTs.
 
 // serves reports whether clients can use the OST now. One that is in recovery is up, and keeps them waiting.
-func (o ostState) serves() bool { return o.up && !o.expected }
+func (o ostState) serves() bool { return o.up && !o.expected && !o.deactivated }
 
 // Serves reports whether clients could use an OST a moment ago, and whether it takes new objects.
 func (h *Healer) Serves(ost layout.OSTIndex) (serves, open bool) {

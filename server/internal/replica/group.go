@@ -75,6 +75,7 @@ type Options struct {
 
 	absoluteDir string // Device.Dir, for other hosts to show
 	hostname    string
+	instance    uint32
 
 	// A simulation replaces these.
 	tick         time.Duration
@@ -135,6 +136,7 @@ func Open(o Options) (*Group, error) {
 	o.format = cmp.Or(o.format, Format)
 	o.absoluteDir = disks.Absolute(o.Device.Dir)
 	o.hostname, _ = os.Hostname() // Without it, the replica is found by its node name.
+	o.instance = rand.Uint32() | 1
 	if o.now == nil {
 		o.now = bootClock
 	}

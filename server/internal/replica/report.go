@@ -34,6 +34,7 @@ type report struct {
 	Disk     membership.DiskState `json:"disk,omitempty"`
 	Dir      string               `json:"dir,omitempty"`
 	Hostname string               `json:"hostname,omitempty"`
+	Instance uint32               `json:"instance,omitempty"`
 	Flush    time.Duration        `json:"flush_ns,omitempty"`
 	Rejoined string               `json:"rejoined,omitempty"`
 	// Absences are those that it has been told of. A copy with the leader's address cannot tell the leader.
@@ -55,6 +56,7 @@ func (n *node) reportLocked(id memberID) report {
 	}
 	r := n.own
 	r.Format, r.Dir, r.Hostname = n.o.format, n.o.absoluteDir, n.o.hostname
+	r.Instance = n.o.instance
 	r.Position, r.ClockNs = n.log.Position(), n.clockLocked(id)
 	r.Disk, r.Flush = n.diskLocked()
 	if n.o.now()-n.started < rejoinedTicks*n.o.tick {
@@ -111,6 +113,7 @@ func (n *node) replicasLocked() (all []membership.Replica) {
 			r := n.reportLocked(m.ID)
 			out.Rebuild, out.CopiedBytes, out.CopyBytes, out.Full = r.Rebuild, r.CopiedBytes, r.CopyBytes, r.Full
 			out.Disk, out.FlushMs = r.Disk, r.Flush.Milliseconds()
+			out.Instance = r.Instance
 			out.Dir, out.Hostname, out.Rejoined = r.Dir, r.Hostname, r.Rejoined
 			if r.Applied == 0 && r.Rebuild == "" { // Tables that were just opened, as after the lead, have yet to find their place in the log.
 				out.Lag -= min(out.Lag, r.Committed)
@@ -158,7 +161,7 @@ func (g *Group) Status() (s membership.Status) {
 	case n != nil:
 		s = n.status()
 	case id.ID == 0:
-		own := membership.Replica{Node: id.Name, Role: membership.Leader, Voter: true, Hostname: g.o.hostname}
+		own := membership.Replica{Node: id.Name, Role: membership.Leader, Voter: true, Hostname: g.o.hostname, Instance: g.o.instance}
 		if len(g.o.Addresses) > 0 {
 			own.Address = g.o.Addresses[0]
 		}
