@@ -43,7 +43,7 @@ func main() {
 func tools() []*cobra.Command {
 	return []*cobra.Command{lfs.NewCommand(), lctl.NewCommand(cli.BuildVersion(version)), bench.NewCommand(), check.NewCommand(), check.NewDumpCommand(),
 		cli.NewUpgrade(server.Upgrade), nodes.NewTokenCommand(), nodes.NewNodeCommand(), lctl.NewStatusCommand(),
-		nodes.NewUserCommand(), nodes.NewAlertCommand(), nodes.NewMaintenanceCommand(),
+		nodes.NewUserCommand(), nodes.NewAlertCommand(), nodes.NewMaintenanceCommand(), nodes.NewKeyCommand(),
 		cli.NewRestore(cli.Restorer{Check: checkBackup, Restore: restore}), cli.NewPasswd(dash.TokenFile, dash.SetPassword),
 		service.NewCommand(), doctor.NewCommand(cli.BuildVersion(version)), doctor.NewDiagCommand(cli.BuildVersion(version)), manual.NewCommand()}
 }

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,6 +37,9 @@ type trust struct {
 	guard     *auth.Guard                         // nil with --insecure
 	keeper    *auth.Keeper                        // nil with --insecure
 	authority atomic.Pointer[authority.Authority] // nil but while the MGS is here
+
+	secretMu sync.Mutex
+	secret   []byte // what home issues its own credentials with; guarded by secretMu
 }
 
 // network makes the process's network.
@@ -129,10 +133,20 @@ func (n *Node) becomeHome(secret []byte) (err error) {
 	}
 	t.guard.Desk = desk{n}
 	issue := func() (*auth.Credential, error) {
-		return authority.IssueHome(secret, n.group().Name(), n.o.Config.CertLifetime)
+		current := t.homeSecret()
+		if current == nil {
+			current = secret
+		}
+		return authority.IssueHome(current, n.group().Name(), n.o.Config.CertLifetime)
 	}
-	t.keeper, err = auth.AtHome(t.guard, issue, n.log)
-	return err
+	if t.keeper, err = auth.AtHome(t.guard, issue, n.log); err != nil {
+		return err
+	}
+	t.secretMu.Lock()
+	defer t.secretMu.Unlock()
+	t.secret = secret
+	go n.followKeys(n.lifetime.ctx) // A stop does not wait for it, since it may wait for a disk that hangs.
+	return nil
 }
 
 // spread saves the node's credential in each of its data directories.
@@ -211,6 +225,8 @@ func (m *mds) obey(ctx context.Context, q auth.Order) (out auth.Outcome, err err
 		limited, cancel := context.WithTimeout(ctx, announceTime)
 		defer cancel()
 		out.Nodes, out.Untold = []auth.Node{node}, m.mgs.Announce(limited)
+	case auth.VerbKeys, auth.VerbRotate, auth.VerbRetire:
+		return m.obeyAboutKeys(ctx, &q)
 	case auth.VerbRelease:
 		err = m.mgs.Release(ctx, q.Name)
 	case auth.VerbTool:

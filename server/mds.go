@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,6 +42,7 @@ type mds struct {
 	name        string
 	dev         *boltdev.Device
 	authority   *authority.Authority // nil, as mgs is, where the MGS is in another process
+	rotation    sync.Mutex           // held during an order about keys
 	mgs         *mgs.MGS
 	link        *mgsLink
 	objects     *osp.Set
@@ -128,8 +130,11 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 	if err := m.lifetime.unlessEnded(func() { n.nodemaps.setHostsMGS(true) }); err != nil {
 		return err
 	}
+	keys := cmp.Or(m.authority.Keys(), new(authority.Keys))
+	n.takeSecret(m.authority.Secret())
 	m.mgs, err = mgs.Open(ctx, mgs.Options{FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Log: n.log, Guard: n.nodemaps.guard,
 		Revoked: m.authority.Revoked, Damaged: m.foundDamage, Replicas: n.group().Addresses,
+		Authorities: keys.Authorities, Permits: keys.Permits,
 		Lineage: m.lineage(), Reachable: m.reachable, CheckUnproven: m.checkUnproven, Verdict: n.o.Verdict})
 	if err != nil {
 		return err

@@ -2,12 +2,15 @@ package auth
 
 import (
 	"crypto/ed25519"
+	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"math/big"
 	"slices"
 	"strconv"
 	"time"
@@ -43,21 +46,59 @@ func CheckName(name string) error {
 type Signer struct {
 	key  ed25519.PrivateKey
 	cert *x509.Certificate
+	// previous is the generation before, until that is retired.
+	previous *x509.Certificate
 }
 
 // NewSigner makes the authority of a file system. It never expires.
 func NewSigner(fsname string, now time.Time) (*Signer, error) {
-	key := newKey()
-	self := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: "strake authority", Organization: []string{fsname}},
-		NotBefore: now, NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), // RFC 5280, 4.1.2.5
-		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
-	}
+	key, self := newKey(), authorityTemplate([]string{fsname}, now)
 	der, err := x509.CreateCertificate(rand.Reader, self, self, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("auth: making the authority: %w", err)
 	}
 	return ParseSigner(append(key.Seed(), der...))
+}
+
+func authorityTemplate(organization []string, now time.Time) *x509.Certificate {
+	return &x509.Certificate{
+		Subject:   pkix.Name{CommonName: "strake authority", Organization: organization},
+		NotBefore: now, NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), // RFC 5280, 4.1.2.5
+		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
+	}
+}
+
+// Next makes the next generation, with a new key. s signs its certificate, and stays trusted until Settled.
+func (s *Signer) Next(now time.Time) (*Signer, error) {
+	key, next, pin := newKey(), authorityTemplate(s.cert.Subject.Organization, now), s.Pin()
+	next.Subject.SerialNumber = hex.EncodeToString(pin[:])
+	next.SerialNumber = big.NewInt(int64(generationOf(s.cert)) + 1)
+	der, err := x509.CreateCertificate(rand.Reader, next, s.cert, key.Public(), s.key)
+	if err != nil {
+		return nil, fmt.Errorf("auth: making the next authority: %w", err)
+	}
+	return ParseSigner(slices.Concat(key.Seed(), der, s.cert.Raw))
+}
+
+// Settled is the signer without trust in the generation before.
+func (s *Signer) Settled() *Signer { return &Signer{key: s.key, cert: s.cert} }
+
+// Stage says how far the rotations are.
+func (s *Signer) Stage() Stage { return trustedOf(s.cert, s.previous).stage }
+
+// Authorities are the certificates of the trusted generations in DER, the newer first.
+func (s *Signer) Authorities() []byte {
+	if s.previous == nil {
+		return s.cert.Raw
+	}
+	return slices.Concat(s.cert.Raw, s.previous.Raw)
+}
+
+// Derive makes a key for a purpose from the signer's.
+func (s *Signer) Derive(purpose string) [sha256.Size]byte {
+	mac := hmac.New(sha256.New, s.key.Seed())
+	mac.Write([]byte(purpose))
+	return [sha256.Size]byte(mac.Sum(nil))
 }
 
 func newKey() ed25519.PrivateKey {
@@ -71,20 +112,20 @@ func publicOf(key ed25519.PrivateKey) ed25519.PublicKey { return key.Public().(e
 // Bytes is the signer as it is stored, the secret included:
 //
 //	 0 32  seed of the Ed25519 key
-//	32  …  certificate, DER
-func (s *Signer) Bytes() []byte { return append(s.key.Seed(), s.cert.Raw...) }
+//	32  …  Authorities
+func (s *Signer) Bytes() []byte { return append(s.key.Seed(), s.Authorities()...) }
 
 // ParseSigner reads what Bytes wrote. b stays the caller's.
 func ParseSigner(b []byte) (*Signer, error) {
 	if len(b) < ed25519.SeedSize {
 		return nil, fmt.Errorf("auth: an authority of %d bytes", len(b))
 	}
-	cert, err := x509.ParseCertificate(slices.Clone(b[ed25519.SeedSize:]))
+	t, err := parseTrusted(slices.Clone(b[ed25519.SeedSize:]))
 	if err != nil {
 		return nil, fmt.Errorf("auth: the authority: %w", err)
 	}
-	s := &Signer{key: ed25519.NewKeyFromSeed(b[:ed25519.SeedSize]), cert: cert}
-	if !publicOf(s.key).Equal(cert.PublicKey) {
+	s := &Signer{key: ed25519.NewKeyFromSeed(b[:ed25519.SeedSize]), cert: t.current, previous: t.previous}
+	if !publicOf(s.key).Equal(s.cert.PublicKey) {
 		return nil, errors.New("auth: the authority's key is not that of its certificate")
 	}
 	return s, nil
@@ -93,13 +134,18 @@ func ParseSigner(b []byte) (*Signer, error) {
 // Pin is the authority's.
 func (s *Signer) Pin() Pin { return pinOf(s.cert) }
 
-func pinOf(authority *x509.Certificate) Pin { return sha256.Sum256(authority.Raw) }
+// Fingerprint is that of the signer's generation.
+func (s *Signer) Fingerprint() Pin { return fingerprintOf(s.cert) }
 
 // Certificate is what an authority has said of a node. Times are whole seconds.
 type Certificate struct {
 	rpc.Identity
 	// Issued only tells when to renew. It is not checked, so that a clock that is behind keeps nobody out.
 	Issued, Expires time.Time
+	// These are set in a certificate that was verified: the fingerprint and the generation of its signer, and the node's public key.
+	Authority  Pin
+	Generation uint32
+	Key        [ed25519.PublicKeySize]byte
 }
 
 // Sign certifies an Ed25519 public key, in DER. The subject has the node's name as common name, its number as serial number, and roles and
@@ -128,7 +174,11 @@ func (s *Signer) Issue(c Certificate) (*Credential, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newCredential(key, der, s.cert.Raw)
+	issued, err := newCredential(key, der, s.cert.Raw)
+	if err == nil && s.Stage() > 0 {
+		issued.home = new(trustedOf(s.cert, s.previous))
+	}
+	return issued, err
 }
 
 // FormatID writes a node's number as people see it.
@@ -142,6 +192,9 @@ func verify(leaf, authority *x509.Certificate) (Certificate, error) {
 		return Certificate{}, errStranger
 	}
 	c := Certificate{Identity: rpc.Identity{Proof: rpc.Certified, Node: leaf.Subject.CommonName}, Issued: leaf.NotBefore, Expires: leaf.NotAfter}
+	key, _ := leaf.PublicKey.(ed25519.PublicKey)
+	copy(c.Key[:], key)
+	c.Authority, c.Generation = fingerprintOf(authority), generationOf(authority)
 	for _, unit := range leaf.Subject.OrganizationalUnit {
 		roles, _ := rpc.ParseRoles(unit) // What is not known allows nothing.
 		c.Roles |= roles

@@ -20,7 +20,9 @@ import (
 type Credential struct {
 	Certificate
 	authority *x509.Certificate
-	tls       tls.Certificate
+	// home is what the signer trusts, in a credential that it has issued to its own process after a rotation. It is not stored.
+	home *trusted
+	tls  tls.Certificate
 	// token is the digest of the last token that the authority was shown, mgs where it was last found.
 	token string
 	mgs   []string

@@ -3,8 +3,9 @@
 // Words:
 //
 //   - authority: the key, with its certificate, that signs the certificates of one file system. The process of the MGS, home, has it.
-//   - pin: the SHA-256 of the authority's certificate.
-//   - token: a pin and a secret. The pin proves home to a node that joins, and the secret proves that node to home.
+//   - generation: one key of the authority. A rotation makes the next, whose certificate the one before signs. That is trusted until it is retired.
+//   - fingerprint: the SHA-256 of a generation's certificate. pin: the fingerprint of the first generation, which names the authority for good.
+//   - token: a fingerprint and a secret. The fingerprint proves home to a node that joins, and the secret proves that node to home.
 //   - credential: a node's key, its certificate, and the authority's certificate. It names no address.
 //   - petition: a node's request for a certificate, the first one (to join) or a later one (to renew).
 //
@@ -17,7 +18,8 @@
 //
 // Invariant: a secret is sent only to a server that has proven to be home of the token's authority. A node's key is never sent.
 //
-// Invariant: when Guard.Learn returns, no connection with a node that the configuration revokes is open, and none is made later.
+// Invariant: when Guard.Learn returns, no connection with a node that the configuration revokes, or under a generation that it retires,
+// is open, and none is made later.
 //
-// Lock order: Keeper.mu, held while files are written; Guard.mu stands alone.
+// Lock order: Keeper.renewing, held during a petition; Keeper.mu, held while files are written; Guard.mu stands alone.
 package auth

@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // The application protocols.
@@ -42,7 +43,14 @@ type Guard struct {
 	mu      sync.Mutex
 	revoked map[uint64]bool     // only grows, so that a late configuration takes nothing back; guarded by mu
 	servers map[string]uint64   // the node of each target that has one; guarded by mu
-	open    map[net.Conn]uint64 // the node at the other end; guarded by mu
+	open    map[net.Conn]opened // guarded by mu
+	learned trusted             // of the latest configuration that has any; guarded by mu
+}
+
+// opened is the node at the other end of a connection, and the generation of the certificate that it has shown.
+type opened struct {
+	node       uint64
+	generation uint32
 }
 
 // SetCredential is for connections to come. Those that are open stay.
@@ -71,7 +79,10 @@ func (g *Guard) Accept(ctx context.Context, nc net.Conn) (*tls.Conn, rpc.Identit
 	conn := tls.Server(nc, newConfig(own, func(s tls.ConnectionState) error {
 		switch {
 		case len(s.PeerCertificates) > 0:
-			c, err := verify(s.PeerCertificates[0], own.authority)
+			c, err := g.trusted().verify(s.PeerCertificates)
+			if errors.As(err, new(otherGenerationError)) && s.NegotiatedProtocol == protocolJoin {
+				return nil // The authority may know the node by its key.
+			}
 			peer = &c
 			return err
 		case s.NegotiatedProtocol == protocolJoin:
@@ -86,8 +97,8 @@ func (g *Guard) Accept(ctx context.Context, nc net.Conn) (*tls.Conn, rpc.Identit
 		return nil, rpc.Identity{}, g.hear(ctx, conn, peer)
 	}
 	err := peer.expired(time.Now())
-	if !g.enter(nc, peer.ID) {
-		err = Revoked(peer.Node)
+	if refusal := g.enter(nc, peer); refusal != nil {
+		err = refusal
 	}
 	if err == nil && g.Desk != nil {
 		g.Desk.Met(peer, nc.RemoteAddr())
@@ -109,7 +120,7 @@ func (g *Guard) Greet(ctx context.Context, nc net.Conn, target string) (*tls.Con
 	own := g.Credential()
 	var peer Certificate
 	conn := tls.Client(nc, newConfig(own, func(s tls.ConnectionState) (err error) {
-		if peer, err = verify(s.PeerCertificates[0], own.authority); err != nil {
+		if peer, err = g.trusted().verify(s.PeerCertificates); err != nil {
 			return err
 		}
 		return errors.Join(g.serves(&peer, target), peer.expired(time.Now()))
@@ -117,11 +128,19 @@ func (g *Guard) Greet(ctx context.Context, nc net.Conn, target string) (*tls.Con
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, handshakeError(err)
 	}
-	if !g.enter(nc, peer.ID) {
+	if err := g.enter(nc, &peer); status.Of(err) == status.Refused {
 		return nil, fmt.Errorf("its server, node %s, was revoked", peer.Node)
+	} else if err != nil {
+		return nil, err
 	}
 	if _, err := await(conn); err != nil {
 		g.Forget(nc)
+		// A node that has missed a whole rotation gets no configuration that would tell it.
+		if k := g.keeper.Load(); k != nil && peer.Generation > own.Generation {
+			if refusal := k.catchUp(ctx, own); status.Of(refusal) == status.Refused {
+				return nil, refusal
+			}
+		}
 		return nil, err
 	}
 	return conn, nil
@@ -145,18 +164,21 @@ func (g *Guard) serves(c *Certificate, target string) error {
 	return nil
 }
 
-// enter notes a connection, unless its node is revoked.
-func (g *Guard) enter(nc net.Conn, node uint64) bool {
+// enter notes a connection, unless its node was revoked, or its generation retired during the handshake.
+func (g *Guard) enter(nc net.Conn, peer *Certificate) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.revoked[node] {
-		return false
+	if g.revoked[peer.ID] {
+		return Revoked(peer.Node)
+	}
+	if t := g.trustedLocked(); peer.Generation < t.oldest() {
+		return otherGenerationError{peer.Generation, t.stage.Generation()}
 	}
 	if g.open == nil {
-		g.open = map[net.Conn]uint64{}
+		g.open = map[net.Conn]opened{}
 	}
-	g.open[nc] = node
-	return true
+	g.open[nc] = opened{peer.ID, peer.Generation}
+	return nil
 }
 
 // Forget implements rpc.Guard.
@@ -172,8 +194,13 @@ func (g *Guard) Learn(c *wirepb.Config) {
 	for _, t := range c.Targets {
 		servers[string(t.Name)] = t.Node
 	}
+	told, _ := parseTrusted(c.Authorities) // There are none before the first rotation.
 	var cut []net.Conn
 	g.mu.Lock()
+	rotated := told.stage > g.learned.stage
+	if rotated {
+		g.learned = told
+	}
 	g.servers = servers
 	if g.revoked == nil {
 		g.revoked = map[uint64]bool{}
@@ -181,8 +208,8 @@ func (g *Guard) Learn(c *wirepb.Config) {
 	for _, node := range c.Revoked {
 		g.revoked[node] = true
 	}
-	for nc, node := range g.open {
-		if g.revoked[node] {
+	for nc, peer := range g.open {
+		if g.revoked[peer.node] || peer.generation < g.learned.oldest() {
 			cut = append(cut, nc)
 		}
 	}
@@ -192,5 +219,8 @@ func (g *Guard) Learn(c *wirepb.Config) {
 	}
 	if k := g.keeper.Load(); k != nil {
 		k.learn(c.Replicas)
+		if rotated {
+			handover.Wake(k.learned)
+		}
 	}
 }

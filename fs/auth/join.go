@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -61,9 +63,17 @@ const (
 // Join gives g the credential that the node has kept, or gets one with the token. Only a renewal is written to a data folder: see Keeper.Save.
 func Join(ctx context.Context, g *Guard, o Options) (*Keeper, error) {
 	k := &Keeper{o: o, guard: g, learned: make(chan struct{}, 1)}
+	k.renewing = semaphore.NewWeighted(1)
 	k.SetMGS(o.MGS)
 	k.renew = func(ctx context.Context) (*Credential, error) {
-		return k.petition(ctx, g.Credential(), nil, k.nextKey())
+		own := g.Credential()
+		// Another process that shares the file may have renewed. After a rotation the authority may know the node by that key alone.
+		if len(o.Data) == 0 {
+			if kept, _ := load(k.path, o.Log); kept != nil && kept.ID == own.ID && kept.Pin() == own.Pin() && kept.Issued.After(own.Issued) {
+				own = kept
+			}
+		}
+		return k.petition(ctx, own, nil, k.nextKey())
 	}
 	token, err := o.token()
 	if err != nil {
@@ -309,18 +319,22 @@ func (k *Keeper) obtain(ctx context.Context, kept *Credential, token *Token) (*C
 func (k *Keeper) petition(ctx context.Context, own *Credential, token *Token, key ed25519.PrivateKey) (*Credential, error) {
 	p := Petition{FSName: k.o.FSName, Roles: k.o.Roles, Name: k.o.Name, Replica: k.replica}
 	p.Host, _ = os.Hostname() // Without one the authority makes a name up.
-	var pin Pin
+	var home homeProof
 	var digest string
+	if own != nil {
+		home.trusted, digest = new(own.trusted()), own.token
+	}
 	if token != nil {
-		pin, digest, p.Secret = token.Pin, Digest(token.Secret[:]), token.Secret[:]
-	} else {
-		pin, digest = own.Pin(), own.token
+		p.Secret = token.Secret[:]
+		if Digest(p.Secret) != digest { // One that the node has used may be of a generation that is retired by now.
+			home.token, digest = token, Digest(p.Secret)
+		}
 	}
 	last := errors.New("no address of the MGS")
 	mgs := *k.mgs.Load()
 	replicas := slices.DeleteFunc(slices.Clone(k.knownReplicas()), func(a string) bool { return slices.Contains(mgs, a) })
 	for n, addr := range slices.Concat(mgs, replicas) {
-		c, err := ask(ctx, addr, pin, own, key, p)
+		c, err := ask(ctx, addr, home, own, key, p)
 		if err == nil {
 			c.token, c.mgs = digest, mgs
 			return c, nil

@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/internal/handover"
 )
@@ -23,7 +25,10 @@ type Keeper struct {
 	o     Options
 	guard *Guard
 	renew func(context.Context) (*Credential, error)
-	mgs   atomic.Pointer[[]string]
+	// renewing has weight 1, and is held while a credential is renewed.
+	renewing *semaphore.Weighted
+	unsaved  atomic.Bool // the guard's credential is newer than the stored one
+	mgs      atomic.Pointer[[]string]
 	// replicas are those of the last configuration, or else of the stored credential. learned holds one token, for Run to store them.
 	replicas atomic.Pointer[[]string]
 	learned  chan struct{}
@@ -46,7 +51,8 @@ func AtHome(g *Guard, issue func() (*Credential, error), log *slog.Logger) (*Kee
 		return nil, err
 	}
 	g.SetCredential(c)
-	return &Keeper{o: Options{Log: log}, guard: g, renew: func(context.Context) (*Credential, error) { return issue() }}, nil
+	renew := func(context.Context) (*Credential, error) { return issue() }
+	return &Keeper{o: Options{Log: log}, guard: g, renew: renew, renewing: semaphore.NewWeighted(1)}, nil
 }
 
 // SetMGS says where the credential is renewed from now on. A nil Keeper does nothing.
@@ -139,32 +145,64 @@ func (k *Keeper) saveAt(path string, replace bool) error {
 	return nil
 }
 
-// Run renews the credential, with a new key, whenever a third of its life is over, until ctx ends. It looks at the clock each minute at least,
-// since that may be set. What fails is tried again, and logged once an hour.
+// behind reports whether a node that is not home has heard of a later generation than that of its credential.
+func (k *Keeper) behind() bool {
+	return k.path != "" && k.guard.Credential().Generation < k.guard.Stage().Generation()
+}
+
+// renewOnce replaces a credential, unless that has happened meanwhile. It leaves storing it to Run.
+func (k *Keeper) renewOnce(ctx context.Context, old *Credential) error {
+	if err := k.renewing.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer k.renewing.Release(1)
+	if k.guard.Credential() != old {
+		return nil
+	}
+	c, err := k.renew(ctx)
+	if err != nil {
+		return err
+	}
+	k.guard.SetCredential(c)
+	k.unsaved.Store(true)
+	k.o.Log.Info("certificate renewed", "node", c.Node, "expires", c.Expires)
+	return nil
+}
+
+// catchUp renews a credential that a server has refused, also while Run does not run yet.
+func (k *Keeper) catchUp(ctx context.Context, old *Credential) error {
+	if err := k.renewOnce(ctx, old); err != nil {
+		return err
+	}
+	return k.save(false)
+}
+
+// Run renews the credential, with a new key, whenever a third of its life is over or the authority has a new generation, until ctx ends. It
+// looks at the clock each minute at least, since that may be set. What fails is tried again, and logged once an hour.
 func (k *Keeper) Run(ctx context.Context) {
 	var warned time.Time
-	unsaved := false
 	for {
 		c := k.guard.Credential()
 		var err error
-		if c.due(time.Now()) {
-			var next *Credential
-			if next, err = k.renew(ctx); err == nil {
-				c, unsaved = next, true
-				k.guard.SetCredential(c)
-				k.o.Log.Info("certificate renewed", "node", c.Node, "expires", c.Expires)
+		if c.due(time.Now()) || k.behind() {
+			err = k.renewOnce(ctx, c)
+			c = k.guard.Credential()
+		}
+		if err == nil && k.unsaved.Swap(false) {
+			if err = k.save(false); err != nil {
+				k.unsaved.Store(true)
 			}
 		}
-		if unsaved && err == nil {
-			err = k.save(false)
-			unsaved = err != nil
+		longest := time.Minute
+		if k.behind() {
+			longest = silentTime
 		}
 		if err != nil && ctx.Err() == nil && time.Since(warned) > time.Hour {
 			warned = time.Now()
 			k.o.Log.Warn("cannot renew the certificate, trying again", "node", c.Node, "expires", c.Expires, "err", err)
 		}
 		select {
-		case <-time.After(min(max(c.life()/12, retryTime), time.Minute)):
+		case <-time.After(min(max(c.life()/12, retryTime), longest)):
 		case <-k.learned:
 			if err := k.save(false); err != nil {
 				k.o.Log.Warn("the replicas' addresses are not stored with the certificate", "err", err)

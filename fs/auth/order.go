@@ -20,6 +20,10 @@ const (
 	VerbRevokeToken = "revoke-token"
 	// VerbRelease lets another node serve the target Name.
 	VerbRelease = "release"
+	// VerbKeys asks how far a rotation of the keys is. VerbRotate begins one, and VerbRetire ends it.
+	VerbKeys   = "keys"
+	VerbRotate = "rotate"
+	VerbRetire = "retire"
 	// VerbTool asks for a credential with which a tool acts as home for a while. A process without TLS gives none.
 	VerbTool = "tool"
 )
@@ -31,6 +35,8 @@ type Order struct {
 	Roles rpc.Roles     `json:"roles,omitempty"`
 	TTL   time.Duration `json:"ttl,omitempty"`
 	Root  bool          `json:"root,omitempty"`
+	// Force retires the old keys although nodes lack the new ones.
+	Force bool `json:"force,omitempty"`
 	// By names who gives the order. The process that receives it fills this in.
 	By string `json:"by,omitempty"`
 }
@@ -40,9 +46,22 @@ type Outcome struct {
 	// Secret is the text of a token, or the PEM of a credential.
 	Secret string `json:"secret,omitempty"`
 	Nodes  []Node `json:"nodes,omitempty"`
-	// Untold are the targets whose servers have not confirmed a revocation.
+	// Untold are the targets whose servers have not confirmed a revocation or a retirement.
 	Untold []string      `json:"untold,omitempty"`
 	Tokens []ListedToken `json:"tokens,omitempty"`
+	Keys   *KeyStatus    `json:"keys,omitempty"`
+}
+
+// KeyStatus says how far a rotation of the keys is.
+type KeyStatus struct {
+	// Generation is the number of rotations that have begun, and Authority the beginning of that generation's fingerprint.
+	Generation uint32 `json:"generation"`
+	Authority  string `json:"authority"`
+	// Rotating says that the generation before is still trusted.
+	Rotating bool `json:"rotating"`
+	// Replicas are not known to have stored the new keys, and Nodes have no certificate from them.
+	Replicas []string `json:"replicas_behind"`
+	Nodes    []string `json:"nodes_behind"`
 }
 
 // ListedToken is a token without its secret.

@@ -5,11 +5,13 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -31,6 +33,26 @@ type Petition struct {
 	Host string `json:"host,omitempty"`
 	// Replica asks for a certificate of home, with a token of role mds.
 	Replica bool `json:"replica,omitempty"`
+	// Proven is set by the guard that hears the petition, whatever the node has sent. It is nil if that has shown no certificate.
+	Proven *Proven `json:"proven,omitempty"`
+}
+
+// Proven is a public key whose private key a petitioner has, and the number of the node that it claims to be.
+type Proven struct {
+	ID  uint64 `json:"id,string"`
+	Key []byte `json:"key"`
+}
+
+func provenBy(chain []*x509.Certificate) *Proven {
+	if len(chain) == 0 {
+		return nil
+	}
+	key, isEd25519 := chain[0].PublicKey.(ed25519.PublicKey)
+	id, err := strconv.ParseUint(chain[0].Subject.SerialNumber, 16, 64)
+	if !isEd25519 || err != nil {
+		return nil
+	}
+	return &Proven{id, key}
 }
 
 // verdict is a server's answer to a handshake or a petition.
@@ -105,6 +127,7 @@ func (g *Guard) hear(ctx context.Context, conn *tls.Conn, shown *Certificate) er
 	if g.Desk == nil {
 		return answer(conn, nil, status.Errorf(status.Refused, "this server does not host the MGS: check --mgs"))
 	}
+	p.Proven = provenBy(conn.ConnectionState().PeerCertificates)
 	der, err := g.Desk.Grant(ctx, &p, shown, conn.RemoteAddr(), conn.LocalAddr())
 	return cmp.Or(answer(conn, der, err), io.EOF)
 }
@@ -156,15 +179,41 @@ func Probe(ctx context.Context, addr string) (pin Pin, err error) {
 // errNotHome is a server that gets no petition.
 var errNotHome = errors.New("check --mgs and the token")
 
-// ask puts a petition for key to home of the authority pin; own may be nil.
-func ask(ctx context.Context, addr string, pin Pin, own *Credential, key ed25519.PrivateKey, p Petition) (c *Credential, err error) {
+// homeProof is what a petitioner knows home by. One of the two may be nil.
+type homeProof struct {
+	trusted *trusted
+	token   *Token
+}
+
+// verify reads the certificate of a server that is asked.
+func (h homeProof) verify(chain []*x509.Certificate) (server Certificate, err error) {
+	var wanted Pin
+	if h.trusted != nil {
+		if server, err = h.trusted.verify(chain); err == nil {
+			return server, nil
+		}
+		wanted = pinOf(h.trusted.current)
+	}
+	if h.token != nil {
+		if server, err = verify(chain[0], chain[1]); err == nil && server.Authority == cmp.Or(h.token.Authority, h.token.Pin) {
+			return server, nil
+		}
+		wanted = h.token.Pin
+	}
+	if pinOf(chain[1]) == wanted {
+		return server, fmt.Errorf("the file system's keys were replaced, so this node needs a new token: %w", errNotHome)
+	}
+	return server, fmt.Errorf("the server belongs to another file system (authority %v, wanted %v): %w", pinOf(chain[1]), wanted, errNotHome)
+}
+
+// ask puts a petition for key to home; own may be nil.
+func ask(ctx context.Context, addr string, home homeProof, own *Credential, key ed25519.PrivateKey, p Petition) (c *Credential, err error) {
 	p.Key = publicOf(key)
 	err = visit(ctx, addr, own, func(s tls.ConnectionState) error {
-		authority := s.PeerCertificates[1]
-		server, err := verify(s.PeerCertificates[0], authority)
+		server, err := home.verify(s.PeerCertificates)
 		switch {
-		case err != nil || pinOf(authority) != pin:
-			return fmt.Errorf("the server belongs to another file system (authority %v, wanted %v): %w", pinOf(authority), pin, errNotHome)
+		case err != nil:
+			return err
 		case server.ID != HomeID:
 			return fmt.Errorf("node %s answers there, and does not host the MGS: %w", server.Node, errNotHome)
 		}

@@ -24,9 +24,12 @@ const (
 //
 //	 0 32  pin
 //	32 16  secret
+//	48 32  fingerprint of the authority's generation, unless that is the first
 type Token struct {
 	Pin    Pin
 	Secret [secretBytes]byte
+	// Authority is zero for the first generation, whose fingerprint is the pin.
+	Authority Pin
 }
 
 // errToken does not repeat the text, which may be all but a secret.
@@ -43,15 +46,22 @@ func NewToken(pin Pin) Token {
 func ParseToken(text string) (Token, error) {
 	text, ok := strings.CutPrefix(strings.TrimSpace(text), tokenPrefix)
 	b, err := base64.RawURLEncoding.DecodeString(text)
-	if !ok || err != nil || len(b) != sha256.Size+secretBytes {
+	const short = sha256.Size + secretBytes
+	if !ok || err != nil || (len(b) != short && len(b) != short+sha256.Size) {
 		return Token{}, errToken
 	}
-	return Token{Pin(b), [secretBytes]byte(b[sha256.Size:])}, nil
+	t := Token{Pin: Pin(b), Secret: [secretBytes]byte(b[sha256.Size:])}
+	copy(t.Authority[:], b[short:])
+	return t, nil
 }
 
 // Text is the token with its secret.
 func (t Token) Text() string {
-	return tokenPrefix + base64.RawURLEncoding.EncodeToString(append(t.Pin[:], t.Secret[:]...))
+	b := append(t.Pin[:], t.Secret[:]...)
+	if t.Authority != (Pin{}) {
+		b = append(b, t.Authority[:]...)
+	}
+	return tokenPrefix + base64.RawURLEncoding.EncodeToString(b)
 }
 
 // Digest is what is stored in a secret's place.

@@ -262,6 +262,7 @@ func (m *MGC) Saved() (*wirepb.Config, error) {
 	if newest == nil {
 		return nil, failure
 	}
+	newest.Authorities = nil // The credential says whom to trust: the node may have joined again since, after a restore.
 	m.mu.Lock()
 	m.last = newest
 	m.mu.Unlock()

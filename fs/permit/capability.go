@@ -83,6 +83,20 @@ func (k *Key) Open(b []byte, h *Holder) (Capability, bool) {
 	}, true
 }
 
+// Open is Key.Open with each of the keys, which may be nil. retiredNsec is that of the one that has signed b.
+func (k *Keys) Open(b []byte, h *Holder) (c Capability, retiredNsec int64, genuine bool) {
+	if k == nil {
+		return c, 0, false
+	}
+	c, genuine = k.Signing.Open(b, h)
+	for i := len(k.Others) - 1; i >= 0 && !genuine; i-- {
+		if c, genuine = k.Others[i].Key.Open(b, h); genuine {
+			retiredNsec = k.Others[i].RetiredNsec
+		}
+	}
+	return c, retiredNsec, genuine
+}
+
 // aheadMax is how far in the future a capability may have been made: an OST's word of the clock was some time on its way.
 const aheadMax = time.Minute
 

@@ -10,6 +10,18 @@ import (
 // Key is the secret that the servers of a file system share. No method allocates.
 type Key [32]byte
 
+// Keys are all that a server knows. Others is empty until the keys are replaced for the first time.
+type Keys struct {
+	Signing Key
+	Others  []OtherKey
+}
+
+// OtherKey is one that does not sign. RetiredNsec is the time of the MGS's clock at which it has ceased to, and 0 if it is about to begin.
+type OtherKey struct {
+	Key         Key   `json:"key"`
+	RetiredNsec int64 `json:"retired_nsec,omitempty"`
+}
+
 // Holder is who a signature is for: the mount's uuid (16 bytes) and the node's number (8, big-endian).
 type Holder [24]byte
 

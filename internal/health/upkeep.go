@@ -10,12 +10,14 @@ import (
 	"github.com/strakefs/strake/internal/phrase"
 )
 
-// Upkeep is what the process that serves the MDT reports about maintenance and alerts.
+// Upkeep is what the process that serves the MDT reports about maintenance, alerts and keys.
 type Upkeep struct {
 	// Window is nil unless a host is in maintenance.
 	Window *maintenance.Window `json:"window,omitempty"`
 	// Undelivered are the alert destinations whose last delivery has failed.
 	Undelivered []alert.Listed `json:"undelivered,omitempty"`
+	// Rotating says that old keys wait to be retired.
+	Rotating bool `json:"rotating,omitempty"`
 }
 
 func (u *Upkeep) findings(now time.Time) (found []admin.Finding) {
@@ -23,6 +25,10 @@ func (u *Upkeep) findings(now time.Time) (found []admin.Finding) {
 		found = append(found, admin.Warning.Finding(admin.KindAlertUndelivered, "The alert destination "+d.Name,
 			"lacks "+phrase.Count(d.Waiting, "message", "messages")+": "+d.Problem,
 			"They are sent again by themselves. Check that every replica reaches it: strake alert test "+d.Name))
+	}
+	if u.Rotating {
+		found = append(found, admin.Hint.Finding(admin.KindCertificate, "The file system's keys", "are being replaced, and the old ones are still trusted",
+			"Finish that: strake key retire --wait"))
 	}
 	if w := u.Window; w != nil {
 		name := phrase.Printable(w.Name)

@@ -75,6 +75,8 @@ type Replica struct {
 	Hostname string `json:"hostname,omitempty"`
 	// Instance differs with each start of the replica, and is 0 where Hostname is empty.
 	Instance uint32 `json:"instance,omitempty"`
+	// KeyStage is the auth.Stage of the keys that the replica has stored, and is 0 while it is down.
+	KeyStage uint32 `json:"key_stage,omitempty"`
 	// Lag is how many committed log entries the replica has not applied.
 	Lag   uint64 `json:"lag"`
 	Voter bool   `json:"voter"`

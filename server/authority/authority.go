@@ -16,6 +16,7 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
@@ -64,7 +65,7 @@ type Options struct {
 // Authority implements auth.Desk.
 type Authority struct {
 	o      Options
-	signer *auth.Signer
+	signer atomic.Pointer[auth.Signer] // replaced under mu
 
 	storedLifetime atomic.Int64 // a time.Duration; 0 for none
 
@@ -72,6 +73,8 @@ type Authority struct {
 	tokens  map[string]*token // by digest; guarded by mu
 	nodes   map[uint64]*node  // replaced, never changed; guarded by mu
 	revoked []uint64          // replaced whole; guarded by mu
+	// formerKeys are those of capabilities, the oldest first. It is replaced whole; guarded by mu
+	formerKeys []permit.OtherKey
 }
 
 // token is what a token allows.
@@ -81,6 +84,12 @@ type token struct {
 	Name    string    `json:"name,omitempty"`
 	Expires time.Time `json:"expires"`
 	By      string    `json:"by,omitempty"` // who made it
+	// Generation is that of the authority which the token names. A node would not take a later one for home.
+	Generation uint32 `json:"generation,omitempty"`
+}
+
+func (a *Authority) isValid(t *token, now time.Time) bool {
+	return !now.After(t.Expires) && t.Generation == a.Stage().Generation()
 }
 
 // node is one that has joined.
@@ -98,6 +107,9 @@ type node struct {
 	Revoked bool      `json:"revoked,omitempty"`
 	// Key is the public key of the newest certificate, by which a petition is known that comes again.
 	Key []byte `json:"key,omitempty"`
+	// Generation is that of the newest certificate. OlderKeys are the public keys of others, the oldest first.
+	Generation uint32   `json:"generation,omitempty"`
+	OlderKeys  [][]byte `json:"older_keys,omitempty"`
 	// Tokens are the digests of those that it has shown and that may be valid still.
 	Tokens []string `json:"tokens,omitempty"`
 }
@@ -115,13 +127,14 @@ func Open(ctx context.Context, o Options) (*Authority, error) {
 		return nil, fmt.Errorf("the file system's authority: %w (restore the MDT from a backup)", err)
 	}
 	a.listRevokedLocked()
-	if a.signer != nil {
+	if a.signer.Load() != nil {
 		return a, nil
 	}
-	if a.signer, err = auth.NewSigner(o.FSName, o.Now()); err != nil {
+	first, err := auth.NewSigner(o.FSName, o.Now())
+	if err != nil {
 		return nil, err
 	}
-	return a, a.change(ctx, func(time.Time) (edits, error) { return edits{keySigner: a.signer.Bytes()}, nil })
+	return a, a.change(ctx, func(time.Time) (edits, error) { return edits{keySigner: first.Bytes()}, nil })
 }
 
 // load takes a record into memory; a nil value takes it out.
@@ -130,7 +143,12 @@ func (a *Authority) load(key string, v []byte) (err error) {
 	number, isNode := strings.CutPrefix(key, prefixNode)
 	switch {
 	case key == keySigner:
-		a.signer, err = auth.ParseSigner(v)
+		s, err := auth.ParseSigner(v)
+		a.signer.Store(s)
+		return err
+	case key == keyFormerKeys:
+		a.formerKeys = nil
+		err = json.Unmarshal(v, &a.formerKeys)
 	case key == keyLifetime:
 		d, err := parseLifetime(v)
 		a.storedLifetime.Store(int64(d))
@@ -155,6 +173,8 @@ func Describe(k, v []byte) (what, text string) {
 	switch key := string(k); {
 	case key == keyLifetime && Verify(k, v) == nil:
 		return "certificate lifetime", string(v)
+	case key == keyFormerKeys && Verify(k, v) == nil:
+		return "former keys of capabilities", "keys not shown"
 	case strings.HasPrefix(key, prefixToken) && json.Valid(v):
 		return "token", string(v)
 	case strings.HasPrefix(key, prefixNode) && json.Valid(v):
@@ -255,7 +275,7 @@ func (a *Authority) Revoked() []uint64 {
 // Home makes a credential of home that lasts for life, or as long as all others if that is 0.
 func (a *Authority) Home(life time.Duration) (*auth.Credential, error) {
 	now := a.o.Now()
-	return a.signer.Issue(auth.Certificate{Identity: home(a.o.Name).identity(), Issued: now, Expires: now.Add(cmp.Or(life, a.lifetime()))})
+	return a.signer.Load().Issue(auth.Certificate{Identity: home(a.o.Name).identity(), Issued: now, Expires: now.Add(cmp.Or(life, a.lifetime()))})
 }
 
 func home(name string) *node {
@@ -271,8 +291,12 @@ func (a *Authority) NewToken(ctx context.Context, q *auth.Order) (string, error)
 	if q.Roles == 0 || q.Roles&^rpc.RoleAny != 0 || q.TTL <= 0 {
 		return "", status.Errorf(status.Invalid, "a token needs a role, and a time to live of more than 0")
 	}
-	made := auth.NewToken(a.signer.Pin())
+	made := auth.NewToken(a.signer.Load().Pin())
 	err := a.change(ctx, func(now time.Time) (edits, error) {
+		generation := a.Stage().Generation()
+		if generation > 0 {
+			made.Authority = a.signer.Load().Fingerprint()
+		}
 		valid := 0
 		for _, t := range a.tokens {
 			if !now.After(t.Expires) {
@@ -287,7 +311,8 @@ func (a *Authority) NewToken(ctx context.Context, q *auth.Order) (string, error)
 				return nil, err
 			}
 		}
-		return edits{prefixToken + auth.Digest(made.Secret[:]): encode(token{Roles: q.Roles, Root: q.Root, Name: q.Name, Expires: now.Add(q.TTL), By: q.By})}, nil
+		t := token{Roles: q.Roles, Root: q.Root, Name: q.Name, Expires: now.Add(q.TTL), By: q.By, Generation: generation}
+		return edits{prefixToken + auth.Digest(made.Secret[:]): encode(t)}, nil
 	})
 	if err != nil {
 		return "", err

@@ -145,12 +145,12 @@ func TestOnlyTheNewestIsRenewedOnceExpired(t *testing.T) {
 
 func TestRevoke(t *testing.T) {
 	o := newOffice(t)
-	secret, pin := o.token(auth.Order{}), o.signer.Pin()
+	secret, pin := o.token(auth.Order{}), o.signer.Load().Pin()
 	c := must(o.grant(petition(secret, ""), nil))
 	o.crash()
 	must(o.Revoke(t.Context(), "h"))
 	o.crash()
-	if !slices.Equal(o.Revoked(), []uint64{c.ID}) || o.Nodes()[1].State != "revoked" || o.signer.Pin() != pin {
+	if !slices.Equal(o.Revoked(), []uint64{c.ID}) || o.Nodes()[1].State != "revoked" || o.signer.Load().Pin() != pin {
 		t.Errorf("after a crash: %v, %v", o.Revoked(), o.Nodes())
 	}
 	o.refused(petition(nil, ""), c, "revoked")

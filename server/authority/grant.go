@@ -47,10 +47,11 @@ func (a *Authority) Grant(ctx context.Context, p *auth.Petition, shown *auth.Cer
 			n.Joined, n.ServerHost = now, beside || n.Roles&rpc.RoleServer != 0
 		}
 		c := auth.Certificate{Identity: n.identity(), Issued: now, Expires: now.Add(a.lifetime())}
-		if der, err = a.signer.Sign(c, p.Key); err != nil {
+		if der, err = a.signer.Load().Sign(c, p.Key); err != nil {
 			return nil, err
 		}
-		n.Address, n.Key, n.Issued, n.Expires = host.String(), p.Key, now, later(n.Expires, c.Expires)
+		n.certified(p.Key, a.Stage().Generation())
+		n.Address, n.Issued, n.Expires = host.String(), now, later(n.Expires, c.Expires)
 		n.Tokens = slices.Concat(n.Tokens, []string{auth.Digest(p.Secret)})
 		slices.Sort(n.Tokens)
 		n.Tokens = slices.DeleteFunc(slices.Compact(n.Tokens), func(digest string) bool { return a.tokens[digest] == nil })
@@ -86,6 +87,10 @@ func later(a, b time.Time) time.Time {
 // decideLocked says which node a petitioner is. One that has a certificate stays who it is, unless its token is for something else.
 func (a *Authority) decideLocked(p *auth.Petition, shown *auth.Certificate, now time.Time) (node, error) {
 	t := a.validTokenLocked(p, now)
+	if shown = a.credibleLocked(p, shown); shown == nil && p.Proven != nil && t == nil {
+		return node{}, refuse("the file system's keys were replaced, and this node's key is not on record: "+
+			"start it with a token of strake token create --role %v", p.Roles)
+	}
 	if shown != nil {
 		n, err := a.renewableLocked(p, shown, now)
 		if t == nil || err == nil && (t.Root == n.Root || n.Roles&rpc.RoleServer != 0) && cmp.Or(t.Name, n.Name) == n.Name {
@@ -100,7 +105,7 @@ func (a *Authority) decideLocked(p *auth.Petition, shown *auth.Certificate, now 
 
 // validTokenLocked is the token of a petition, or nil.
 func (a *Authority) validTokenLocked(p *auth.Petition, now time.Time) *token {
-	if t := a.tokens[auth.Digest(p.Secret)]; t != nil && !now.After(t.Expires) {
+	if t := a.tokens[auth.Digest(p.Secret)]; t != nil && a.isValid(t, now) {
 		return t
 	}
 	return nil
@@ -210,14 +215,25 @@ func nodeOf(c *auth.Certificate) node {
 }
 
 // Met implements auth.Desk: a node that has joined after the backup from which this MDT was restored is entered again, so that it is listed and
-// can be revoked. It does not wait for the disk.
+// can be revoked. A key that is not on record is entered too, for the next rotation. It does not wait for the disk.
 func (a *Authority) Met(c *auth.Certificate, from net.Addr) {
 	_, err := a.publish(func(time.Time) (edits, error) {
-		if c.ID == auth.HomeID || a.nodes[c.ID] != nil {
+		old, current := a.nodes[c.ID], c.Authority == a.signer.Load().Fingerprint()
+		if c.ID == auth.HomeID || old != nil && (!current || old.knows(c.Key[:])) {
 			return nil, nil
 		}
 		n := nodeOf(c)
 		n.Address = hostOf(from).String()
+		if old != nil {
+			n = *old
+		}
+		switch {
+		case !current:
+		case n.Key == nil || c.Issued.After(n.Issued):
+			n.certified(c.Key[:], c.Generation)
+		default:
+			n.remember(c.Key[:])
+		}
 		return edits{n.key(): encode(n)}, nil
 	})
 	if err != nil {

@@ -71,7 +71,7 @@ func (a *Authority) findLocked(name string) (node, error) {
 	case len(named) > 1:
 		return node{}, status.Errorf(status.Invalid, "%d nodes are called %s: give the ID that strake node list shows", len(named), name)
 	case len(a.homeNames()) > 1 && slices.Contains(a.homeNames(), name):
-		return node{}, status.Errorf(status.Invalid, "node %s is a replica, which holds the authority's key and cannot be revoked: see lctl replica_remove", name)
+		return node{}, status.Errorf(status.Invalid, "node %s is a replica, which holds the authority's key: run lctl replica_remove, then strake key rotate", name)
 	case id == auth.HomeID || name == a.o.Name:
 		return node{}, status.Errorf(status.Invalid, "node %s is the authority itself, and cannot be revoked", a.o.Name)
 	case id != 0:

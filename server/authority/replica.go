@@ -20,7 +20,7 @@ func DefaultHomeName() string {
 }
 
 // Secret is the authority's key and certificate, for its replicas.
-func (a *Authority) Secret() []byte { return a.signer.Bytes() }
+func (a *Authority) Secret() []byte { return a.signer.Load().Bytes() }
 
 // IssueHome makes a credential of home from a Secret. A life of 0 is the default.
 func IssueHome(secret []byte, name string, life time.Duration) (*auth.Credential, error) {
@@ -57,5 +57,5 @@ func (a *Authority) grantReplica(p *auth.Petition) ([]byte, error) {
 		return nil, err
 	}
 	a.noteJoin(t, name, "was admitted as a replica")
-	return a.signer.Sign(auth.Certificate{Identity: home(name).identity(), Issued: now, Expires: now.Add(applicantLifetime)}, p.Key)
+	return a.signer.Load().Sign(auth.Certificate{Identity: home(name).identity(), Issued: now, Expires: now.Add(applicantLifetime)}, p.Key)
 }

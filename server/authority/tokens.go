@@ -18,7 +18,7 @@ func (a *Authority) Tokens() []auth.ListedToken {
 	now, list := a.o.Now(), []auth.ListedToken{}
 	joined := a.joinedLocked()
 	for digest, t := range a.tokens {
-		if !now.After(t.Expires) {
+		if a.isValid(t, now) {
 			list = append(list, t.listed(digest, joined[digest]))
 		}
 	}

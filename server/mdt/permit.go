@@ -112,9 +112,9 @@ func (g *guard) mayReopen(f fid.FID, p *wirepb.Reopen, due bool) error {
 	if !g.member.Certified() {
 		return nil
 	}
-	if key := g.h.o.Guard.Key(); key != nil && due {
+	if due {
 		for _, m := range [...]permit.Mode{permit.Read, permit.Write, permit.Read | permit.Write} {
-			if p.Ticket == key.Ticket(&g.member.Holder, g.x.Life(), f, m) && (m == modeOf(p.Flags) || p.Handle == 0 && p.Flags == 0) {
+			if (m == modeOf(p.Flags) || p.Handle == 0 && p.Flags == 0) && g.isTicket(p.Ticket, f, m) {
 				p.Writer = p.Writer && m&permit.Write != 0
 				return nil
 			}
@@ -124,11 +124,23 @@ func (g *guard) mayReopen(f fid.FID, p *wirepb.Reopen, due bool) error {
 	return errUnsigned
 }
 
+// isTicket reports whether the client has got a ticket from an earlier start, under any key that it may have met.
+func (g *guard) isTicket(ticket uint64, f fid.FID, m permit.Mode) bool {
+	return slices.ContainsFunc(g.h.o.Guard.KeysSince(g.x.Since), func(key *permit.Key) bool {
+		return ticket == key.Ticket(&g.member.Holder, g.x.Life(), f, m)
+	})
+}
+
 var errUnsigned = status.Errorf(status.Access, "mdt: no earlier start has signed that for this client")
 
 // seal signs all that a replay believes: the request, its recovery bytes, and of an answer with an inode which one it is and its objects. Of
 // reports only which files get data counts: a writer may write what it likes. It holds for this life of the export, and for the start that has the transno in.
 func (g *guard) seal(in wire.Transno, notes []byte, r *wirepb.EntryReply, reports []*wirepb.SizeReport) [permit.SealSize]byte {
+	return g.h.o.Guard.Key().Seal(&g.member.Holder, g.sealedText(in, notes, r, reports))
+}
+
+// sealedText is what seal signs. It is valid until the next call.
+func (g *guard) sealedText(in wire.Transno, notes []byte, r *wirepb.EntryReply, reports []*wirepb.SizeReport) []byte {
 	be, op := binary.BigEndian, g.c.Header.Op
 	b := be.AppendUint16(g.sealed[:0], uint16(op))
 	b = be.AppendUint32(be.AppendUint64(b, g.x.Life()), uint32(in>>store.CountBits))
@@ -145,7 +157,7 @@ func (g *guard) seal(in wire.Transno, notes []byte, r *wirepb.EntryReply, report
 		}
 	}
 	g.sealed = b
-	return g.h.o.Guard.Key().Seal(&g.member.Holder, b)
+	return b
 }
 
 // unseal returns a replay's recovery bytes without their seal, which those of a client with a certificate must have.
@@ -157,9 +169,12 @@ func (g *guard) unseal(notes []byte, r *wirepb.EntryReply, reports []*wirepb.Siz
 	if !g.member.Certified() {
 		return notes, nil
 	}
-	if want := g.seal(g.c.Header.Transno, notes, r, reports); subtle.ConstantTimeCompare(want[:], shown) != 1 {
-		g.note(g.h.guarding.proofs, "replay refused: it is not what the MDT has answered")
-		return nil, errUnsigned
+	text := g.sealedText(g.c.Header.Transno, notes, r, reports)
+	for _, key := range g.h.o.Guard.KeysSince(g.x.Since) {
+		if want := key.Seal(&g.member.Holder, text); subtle.ConstantTimeCompare(want[:], shown) == 1 {
+			return notes, nil
+		}
 	}
-	return notes, nil
+	g.note(g.h.guarding.proofs, "replay refused: it is not what the MDT has answered")
+	return nil, errUnsigned
 }

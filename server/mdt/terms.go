@@ -105,13 +105,17 @@ func (k *inodeHolder) checkSeqs(g *guard, m *wirepb.DelegateRequest, r *wirepb.D
 			r.Ticket = g.h.o.Guard.Key().Ticket(&member.Holder, g.x.Life(), fid.FID{Seq: fid.Seq(seq)}, permit.Write)
 		}
 		switch {
-		case m.Restore && (i >= len(m.Tickets) || m.Tickets[i] != r.Ticket):
+		case m.Restore && (i >= len(m.Tickets) || m.Tickets[i] != r.Ticket && !g.isSeqTicket(m.Tickets[i], seq)):
 			return notDeferred("a sequence is handed back without its ticket")
 		case !m.Restore && !k.xs.sequence(fid.Seq(seq)).unused():
 			return status.Errorf(status.Stale, "mdt: the sequence to delegate is not an unused one of %s", k.xs.peer.Peer)
 		}
 	}
 	return nil
+}
+
+func (g *guard) isSeqTicket(ticket, seq uint64) bool {
+	return g.member.Certified() && g.isTicket(ticket, fid.FID{Seq: fid.Seq(seq)}, permit.Write)
 }
 
 // unused reports whether s is not nil and has no inodes.

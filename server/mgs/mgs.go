@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -45,6 +46,9 @@ type Options struct {
 	Replicas func() []string
 	// Guard is that of the process, which the MGS fills; nil makes one.
 	Guard *nodemap.Guard
+	// Authorities and Permits are as for SetKeys. Both are zero before the first rotation.
+	Authorities []byte
+	Permits     permit.Keys
 	// Damaged hears of each find that a target reports, and must not wait. It may be nil.
 	Damaged func(target string, d *wirepb.Damage)
 	// Lineage gives that of wirepb.Config, and must not wait. It may be nil.
@@ -62,8 +66,10 @@ type MGS struct {
 	o      Options
 	fsUUID [16]byte
 	fsKey  [16]byte
-	opened time.Time
-	start  uint64 // ConfigPage.mgs_start
+
+	authorities []byte // see SetKeys; guarded by mu
+	opened      time.Time
+	start       uint64 // ConfigPage.mgs_start
 
 	nodemaps nodemaps
 

@@ -35,7 +35,7 @@ type nodemaps struct {
 	showMu sync.Mutex
 }
 
-// openNodemaps gives the guard its table and its key. The key follows from the file system's secret, so every backup has it.
+// openNodemaps gives the guard its table and its key. The first key follows from the file system's secret, so every backup has it.
 func (m *MGS) openNodemaps(e *env.Env) error {
 	if m.o.Guard == nil {
 		m.o.Guard = nodemap.NewGuard()
@@ -51,7 +51,11 @@ func (m *MGS) openNodemaps(e *env.Env) error {
 	m.nodemaps.turn, m.nodemaps.encoded = make(chan struct{}, 1), bytes.Clone(b)
 	key := hmac.New(sha256.New, m.fsKey[:])
 	key.Write([]byte("strake capabilities"))
-	m.o.Guard.SetKey(permit.Key(key.Sum(nil)))
+	keys := permit.Keys{Signing: permit.Key(key.Sum(nil))}
+	if m.authorities = m.o.Authorities; m.authorities != nil {
+		keys = m.o.Permits
+	}
+	m.o.Guard.SetKeys(keys)
 	m.o.Guard.SetTable(t)
 	return nil
 }
@@ -59,7 +63,11 @@ func (m *MGS) openNodemaps(e *env.Env) error {
 // addSecretsLocked adds to a configuration what servers alone get, if s is one.
 func (m *MGS) addSecretsLocked(v *wirepb.Config, s *session) {
 	if s.member == nil && s.kind != rpc.KindTool {
-		v.Nodemaps, v.CapabilityKey, v.ClockNsec = m.nodemaps.encoded, m.o.Guard.Key()[:], m.o.Guard.NowNsec()
+		keys := m.o.Guard.Keys()
+		v.Nodemaps, v.CapabilityKey, v.ClockNsec = m.nodemaps.encoded, keys.Signing[:], m.o.Guard.NowNsec()
+		for i := range keys.Others {
+			v.OtherKeys = append(v.OtherKeys, &wirepb.OtherKey{Key: keys.Others[i].Key[:], RetiredNsec: keys.Others[i].RetiredNsec})
+		}
 	}
 }
 

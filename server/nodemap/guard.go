@@ -13,7 +13,7 @@ import (
 // Guard is what the targets of one process go by: the nodemaps, the key of capabilities and the MGS's clock. Safe for concurrent use.
 type Guard struct {
 	table atomic.Pointer[Table]
-	key   atomic.Pointer[permit.Key]
+	keys  atomic.Pointer[permit.Keys]
 	// The clock is startNsec and what has passed since start, whatever is done to the time of day.
 	start     time.Time
 	startNsec atomic.Int64
@@ -60,11 +60,44 @@ func (g *Guard) Subscribe(tell func(before *Table)) (cancel func()) {
 	}
 }
 
-// Key is nil until the MGS has told it.
-func (g *Guard) Key() *permit.Key { return g.key.Load() }
+// Key is the one that signs, and is nil until the MGS has told it.
+func (g *Guard) Key() *permit.Key {
+	if k := g.keys.Load(); k != nil {
+		return &k.Signing
+	}
+	return nil
+}
 
 // SetKey takes the file system's key.
-func (g *Guard) SetKey(k permit.Key) { g.key.Store(&k) }
+func (g *Guard) SetKey(k permit.Key) { g.SetKeys(permit.Keys{Signing: k}) }
+
+// Keys is nil until the MGS has told them. They must not be changed.
+func (g *Guard) Keys() *permit.Keys { return g.keys.Load() }
+
+// SetKeys takes the file system's keys.
+func (g *Guard) SetKeys(k permit.Keys) { g.keys.Store(&k) }
+
+// Predates reports whether a client that has connected at a time of this host may hold what a key has signed before it was retired.
+// The margin is for the clocks of replicas that differ.
+func (g *Guard) Predates(since time.Time, retiredNsec int64) bool {
+	const margin = time.Minute
+	return retiredNsec == 0 || g.NowNsec()-int64(time.Since(since)+margin) < retiredNsec
+}
+
+// KeysSince returns the keys whose tickets and seals a client may hold that has connected at a time of this host.
+func (g *Guard) KeysSince(since time.Time) []*permit.Key {
+	all := g.keys.Load()
+	if all == nil {
+		return nil
+	}
+	keys := []*permit.Key{&all.Signing}
+	for i := range all.Others {
+		if other := &all.Others[i]; g.Predates(since, other.RetiredNsec) {
+			keys = append(keys, &other.Key)
+		}
+	}
+	return keys
+}
 
 // NowNsec is the time by the MGS's clock.
 func (g *Guard) NowNsec() int64 { return g.startNsec.Load() + int64(time.Since(g.start)) }

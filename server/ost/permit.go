@@ -48,7 +48,7 @@ type shown struct {
 //
 // An old one is good for what must not wait for the MDT: a replay, and whatever is done under a lock that allows writing. Dirty data lies under
 // such locks alone, and none is granted for an old capability. A read lock is, so one that is called back is good for writing back only,
-// and not for long.
+// and not for long. One of a retired key is old, and is good for nothing from a client that has connected since.
 func (o *OST) check(x *target.Export, c *rpc.Call, s shown) (permit.Capability, error) {
 	who, g := x.Member(), o.o.Guard
 	needed := who.Policy() != nil
@@ -59,19 +59,16 @@ func (o *OST) check(x *target.Export, c *rpc.Call, s shown) (permit.Capability, 
 	if who == nil || !needed && len(s.bytes) == 0 {
 		return permit.Capability{}, nil
 	}
-	var k permit.Capability
-	genuine := false
-	key := g.Key()
-	if key != nil {
-		k, genuine = key.Open(s.bytes, &who.Holder)
-	}
+	keys := g.Keys()
+	k, retiredNsec, genuine := keys.Open(s.bytes, &who.Holder)
+	void := !g.Predates(x.Since, retiredNsec)
 	fits := genuine && k.Object == permit.Object{OST: o.o.Index, ID: s.id} && k.Mode&s.mode != 0
 	switch {
-	case fits && (again || !k.Old(g.NowNsec(), g.Table().Serial)):
+	case fits && !void && (again || retiredNsec == 0 && !k.Old(g.NowNsec(), g.Table().Serial)):
 		return k, nil
 	case !needed:
 		return permit.Capability{}, nil
-	case key == nil:
+	case keys == nil || void:
 		return k, status.KeyExpired
 	case len(s.bytes) == 0:
 		return k, o.permits.refuse(x, c, status.KeyExpired, "no capability")

@@ -113,6 +113,9 @@ func TestForgedCapabilities(t *testing.T) {
 func TestOldCapabilities(t *testing.T) {
 	for name, age := range map[string]func(*nodemap.Guard){
 		"past its lifetime": func(g *nodemap.Guard) { g.SetClock(g.NowNsec() + int64(time.Hour)) },
+		"of a retired key": func(g *nodemap.Guard) {
+			g.SetKeys(permit.Keys{Signing: permit.Key{2}, Others: []permit.OtherKey{{Key: *g.Key(), RetiredNsec: g.NowNsec()}}})
+		},
 		"of other nodemaps": func(g *nodemap.Guard) {
 			next, _, _ := g.Table().Run(nodemap.Command{Verb: "add", Name: "a"})
 			g.SetTable(next)
@@ -192,6 +195,16 @@ func TestReaderCannotRenewItsDeadline(t *testing.T) {
 }
 
 // A lock for writing comes back with the capability that it was granted for, however old. max_client_locks refuses none.
+func TestRetiredKeyIsVoidForALaterClient(t *testing.T) {
+	g := newGuarded(t)
+	old := g.sign(func(*signing) {})
+	g.guard.SetKeys(permit.Keys{Signing: permit.Key{2}, Others: []permit.OtherKey{{Key: *g.guard.Key(), RetiredNsec: g.guard.NowNsec() - int64(time.Hour)}}})
+	var lock wirepb.EnqueueReply
+	wantKind(t, lock.UnmarshalVT(g.try(wire.OpEnqueue, g.sign(func(*signing) {})).Body), nil)
+	_, err := g.p.Do(wire.Header{Op: wire.OpWrite}, &wirepb.WriteRequest{Object: &wirepb.Object{Id: 1, Capability: old}, Lock: lock.Lock}, nil)
+	wantKind(t, err, status.KeyExpired)
+}
+
 func TestLocksHandedBack(t *testing.T) {
 	g := newGuarded(t)
 	old := g.sign(func(s *signing) { s.Lifetime = 0 })

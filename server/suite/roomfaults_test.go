@@ -42,6 +42,7 @@ func (r *machineRoom) kinds() []faultKind {
 		faultKind{name: "kill", begin: r.killHost, overlaps: true},
 		faultKind{name: "stop", begin: r.stopHost},
 		faultKind{name: "maintenance", begin: r.maintainHosts},
+		faultKind{name: "keys", begin: r.replaceKeys},
 		faultKind{name: "power", begin: func(h *roomHost) roomFault { return r.cutPower(h) }, overlaps: true},
 		faultKind{name: "power-all", begin: r.cycleAll},
 		faultKind{name: "freeze", begin: r.freezeHost, overlaps: true},

@@ -26,7 +26,7 @@ Any number of nodes can join with a token until it expires; with --name, one. A 
 and renews it. Treat a token as a password.
 
 A token with the role mds adds a replica of the MDT. It hands over all metadata and the key of the certificate authority, which
-cannot be replaced, so give it a short --ttl. Three replicas survive the loss of one; two survive nothing.
+stays valid until strake key replaces it, so give it a short --ttl. Three replicas survive the loss of one; two survive nothing.
 
   mds1#  strake token create --role mds
   mds2#  strake --role=mds --replica --data /srv/mdt --mgs mds1 --token strake1_...`

@@ -155,7 +155,7 @@ func (x MirrorRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MirrorRequest_Verb.Descriptor instead.
 func (MirrorRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{123, 0}
+	return file_wire_proto_rawDescGZIP(), []int{124, 0}
 }
 
 type HealRequest_Verb int32
@@ -255,7 +255,7 @@ func (x HealRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HealRequest_Verb.Descriptor instead.
 func (HealRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{143, 0}
+	return file_wire_proto_rawDescGZIP(), []int{144, 0}
 }
 
 type Empty struct {
@@ -5450,6 +5450,10 @@ type Config struct {
 	Nodemaps      []byte `protobuf:"bytes,17,opt,name=nodemaps,proto3" json:"nodemaps,omitempty"`
 	CapabilityKey []byte `protobuf:"bytes,18,opt,name=capability_key,json=capabilityKey,proto3" json:"capability_key,omitempty"`
 	ClockNsec     int64  `protobuf:"zigzag64,19,opt,name=clock_nsec,json=clockNsec,proto3" json:"clock_nsec,omitempty"`
+	// other_keys are those of capabilities that do not sign, for servers alone. authorities are the certificates of the trusted generations
+	// of the authority in DER, the newer first. Both are empty until the keys are replaced for the first time.
+	OtherKeys   []*OtherKey `protobuf:"bytes,61,rep,name=other_keys,json=otherKeys,proto3" json:"other_keys,omitempty"`
+	Authorities []byte      `protobuf:"bytes,62,opt,name=authorities,proto3" json:"authorities,omitempty"`
 	// lineage changes with each restore or force of the MDT. It is 0 before format 5.
 	Lineage uint64 `protobuf:"fixed64,50,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	// page is set in the reply to a paged request. A configuration that was assembled from pages keeps mgs_start and settings_sum.
@@ -5565,6 +5569,20 @@ func (x *Config) GetClockNsec() int64 {
 	return 0
 }
 
+func (x *Config) GetOtherKeys() []*OtherKey {
+	if x != nil {
+		return x.OtherKeys
+	}
+	return nil
+}
+
+func (x *Config) GetAuthorities() []byte {
+	if x != nil {
+		return x.Authorities
+	}
+	return nil
+}
+
 func (x *Config) GetLineage() uint64 {
 	if x != nil {
 		return x.Lineage
@@ -5577,6 +5595,59 @@ func (x *Config) GetPage() *ConfigPage {
 		return x.Page
 	}
 	return nil
+}
+
+// OtherKey is a permit.OtherKey.
+type OtherKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	RetiredNsec   int64                  `protobuf:"zigzag64,2,opt,name=retired_nsec,json=retiredNsec,proto3" json:"retired_nsec,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OtherKey) Reset() {
+	*x = OtherKey{}
+	mi := &file_wire_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OtherKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OtherKey) ProtoMessage() {}
+
+func (x *OtherKey) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OtherKey.ProtoReflect.Descriptor instead.
+func (*OtherKey) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *OtherKey) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *OtherKey) GetRetiredNsec() int64 {
+	if x != nil {
+		return x.RetiredNsec
+	}
+	return 0
 }
 
 // ConfigPage says which part of the configuration a Config holds.
@@ -5597,7 +5668,7 @@ type ConfigPage struct {
 
 func (x *ConfigPage) Reset() {
 	*x = ConfigPage{}
-	mi := &file_wire_proto_msgTypes[56]
+	mi := &file_wire_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5609,7 +5680,7 @@ func (x *ConfigPage) String() string {
 func (*ConfigPage) ProtoMessage() {}
 
 func (x *ConfigPage) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[56]
+	mi := &file_wire_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5622,7 +5693,7 @@ func (x *ConfigPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigPage.ProtoReflect.Descriptor instead.
 func (*ConfigPage) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{56}
+	return file_wire_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ConfigPage) GetMgsStart() uint64 {
@@ -5671,7 +5742,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_wire_proto_msgTypes[57]
+	mi := &file_wire_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5683,7 +5754,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[57]
+	mi := &file_wire_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5696,7 +5767,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{57}
+	return file_wire_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReportRequest) GetFsname() []byte {
@@ -5729,7 +5800,7 @@ type TellRequest struct {
 
 func (x *TellRequest) Reset() {
 	*x = TellRequest{}
-	mi := &file_wire_proto_msgTypes[58]
+	mi := &file_wire_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5741,7 +5812,7 @@ func (x *TellRequest) String() string {
 func (*TellRequest) ProtoMessage() {}
 
 func (x *TellRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[58]
+	mi := &file_wire_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5754,7 +5825,7 @@ func (x *TellRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TellRequest.ProtoReflect.Descriptor instead.
 func (*TellRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{58}
+	return file_wire_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TellRequest) GetFsname() []byte {
@@ -5797,7 +5868,7 @@ type TellReply struct {
 
 func (x *TellReply) Reset() {
 	*x = TellReply{}
-	mi := &file_wire_proto_msgTypes[59]
+	mi := &file_wire_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5809,7 +5880,7 @@ func (x *TellReply) String() string {
 func (*TellReply) ProtoMessage() {}
 
 func (x *TellReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[59]
+	mi := &file_wire_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5822,7 +5893,7 @@ func (x *TellReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TellReply.ProtoReflect.Descriptor instead.
 func (*TellReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{59}
+	return file_wire_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *TellReply) GetName() []byte {
@@ -5853,7 +5924,7 @@ type GatherRequest struct {
 
 func (x *GatherRequest) Reset() {
 	*x = GatherRequest{}
-	mi := &file_wire_proto_msgTypes[60]
+	mi := &file_wire_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5865,7 +5936,7 @@ func (x *GatherRequest) String() string {
 func (*GatherRequest) ProtoMessage() {}
 
 func (x *GatherRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[60]
+	mi := &file_wire_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5878,7 +5949,7 @@ func (x *GatherRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatherRequest.ProtoReflect.Descriptor instead.
 func (*GatherRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{60}
+	return file_wire_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GatherRequest) GetFsname() []byte {
@@ -5918,7 +5989,7 @@ type Told struct {
 
 func (x *Told) Reset() {
 	*x = Told{}
-	mi := &file_wire_proto_msgTypes[61]
+	mi := &file_wire_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5930,7 +6001,7 @@ func (x *Told) String() string {
 func (*Told) ProtoMessage() {}
 
 func (x *Told) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[61]
+	mi := &file_wire_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5943,7 +6014,7 @@ func (x *Told) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Told.ProtoReflect.Descriptor instead.
 func (*Told) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{61}
+	return file_wire_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Told) GetName() []byte {
@@ -6000,7 +6071,7 @@ type GatherReply struct {
 
 func (x *GatherReply) Reset() {
 	*x = GatherReply{}
-	mi := &file_wire_proto_msgTypes[62]
+	mi := &file_wire_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6012,7 +6083,7 @@ func (x *GatherReply) String() string {
 func (*GatherReply) ProtoMessage() {}
 
 func (x *GatherReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[62]
+	mi := &file_wire_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6025,7 +6096,7 @@ func (x *GatherReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatherReply.ProtoReflect.Descriptor instead.
 func (*GatherReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{62}
+	return file_wire_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GatherReply) GetSeen() uint64 {
@@ -6063,7 +6134,7 @@ type AskRequest struct {
 
 func (x *AskRequest) Reset() {
 	*x = AskRequest{}
-	mi := &file_wire_proto_msgTypes[63]
+	mi := &file_wire_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6075,7 +6146,7 @@ func (x *AskRequest) String() string {
 func (*AskRequest) ProtoMessage() {}
 
 func (x *AskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[63]
+	mi := &file_wire_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6088,7 +6159,7 @@ func (x *AskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskRequest.ProtoReflect.Descriptor instead.
 func (*AskRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{63}
+	return file_wire_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *AskRequest) GetFsname() []byte {
@@ -6128,7 +6199,7 @@ type AskReply struct {
 
 func (x *AskReply) Reset() {
 	*x = AskReply{}
-	mi := &file_wire_proto_msgTypes[64]
+	mi := &file_wire_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6140,7 +6211,7 @@ func (x *AskReply) String() string {
 func (*AskReply) ProtoMessage() {}
 
 func (x *AskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[64]
+	mi := &file_wire_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6153,7 +6224,7 @@ func (x *AskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskReply.ProtoReflect.Descriptor instead.
 func (*AskReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{64}
+	return file_wire_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *AskReply) GetBody() []byte {
@@ -6181,7 +6252,7 @@ type QuotaAsk struct {
 
 func (x *QuotaAsk) Reset() {
 	*x = QuotaAsk{}
-	mi := &file_wire_proto_msgTypes[65]
+	mi := &file_wire_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6193,7 +6264,7 @@ func (x *QuotaAsk) String() string {
 func (*QuotaAsk) ProtoMessage() {}
 
 func (x *QuotaAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[65]
+	mi := &file_wire_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6206,7 +6277,7 @@ func (x *QuotaAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaAsk.ProtoReflect.Descriptor instead.
 func (*QuotaAsk) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{65}
+	return file_wire_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *QuotaAsk) GetKind() uint32 {
@@ -6272,7 +6343,7 @@ type QuotaAskReply struct {
 
 func (x *QuotaAskReply) Reset() {
 	*x = QuotaAskReply{}
-	mi := &file_wire_proto_msgTypes[66]
+	mi := &file_wire_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6284,7 +6355,7 @@ func (x *QuotaAskReply) String() string {
 func (*QuotaAskReply) ProtoMessage() {}
 
 func (x *QuotaAskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[66]
+	mi := &file_wire_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6297,7 +6368,7 @@ func (x *QuotaAskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaAskReply.ProtoReflect.Descriptor instead.
 func (*QuotaAskReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{66}
+	return file_wire_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *QuotaAskReply) GetShare() uint64 {
@@ -6355,7 +6426,7 @@ type QuotaSlaveRequest struct {
 
 func (x *QuotaSlaveRequest) Reset() {
 	*x = QuotaSlaveRequest{}
-	mi := &file_wire_proto_msgTypes[67]
+	mi := &file_wire_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6367,7 +6438,7 @@ func (x *QuotaSlaveRequest) String() string {
 func (*QuotaSlaveRequest) ProtoMessage() {}
 
 func (x *QuotaSlaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[67]
+	mi := &file_wire_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6380,7 +6451,7 @@ func (x *QuotaSlaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSlaveRequest.ProtoReflect.Descriptor instead.
 func (*QuotaSlaveRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{67}
+	return file_wire_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *QuotaSlaveRequest) GetSerial() uint64 {
@@ -6470,7 +6541,7 @@ type QuotaID struct {
 
 func (x *QuotaID) Reset() {
 	*x = QuotaID{}
-	mi := &file_wire_proto_msgTypes[68]
+	mi := &file_wire_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6482,7 +6553,7 @@ func (x *QuotaID) String() string {
 func (*QuotaID) ProtoMessage() {}
 
 func (x *QuotaID) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[68]
+	mi := &file_wire_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6495,7 +6566,7 @@ func (x *QuotaID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaID.ProtoReflect.Descriptor instead.
 func (*QuotaID) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{68}
+	return file_wire_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *QuotaID) GetKind() uint32 {
@@ -6529,7 +6600,7 @@ type QuotaShare struct {
 
 func (x *QuotaShare) Reset() {
 	*x = QuotaShare{}
-	mi := &file_wire_proto_msgTypes[69]
+	mi := &file_wire_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6541,7 +6612,7 @@ func (x *QuotaShare) String() string {
 func (*QuotaShare) ProtoMessage() {}
 
 func (x *QuotaShare) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[69]
+	mi := &file_wire_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6554,7 +6625,7 @@ func (x *QuotaShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaShare.ProtoReflect.Descriptor instead.
 func (*QuotaShare) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{69}
+	return file_wire_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *QuotaShare) GetKind() uint32 {
@@ -6611,7 +6682,7 @@ type QuotaSlaveReply struct {
 
 func (x *QuotaSlaveReply) Reset() {
 	*x = QuotaSlaveReply{}
-	mi := &file_wire_proto_msgTypes[70]
+	mi := &file_wire_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6623,7 +6694,7 @@ func (x *QuotaSlaveReply) String() string {
 func (*QuotaSlaveReply) ProtoMessage() {}
 
 func (x *QuotaSlaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[70]
+	mi := &file_wire_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6636,7 +6707,7 @@ func (x *QuotaSlaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSlaveReply.ProtoReflect.Descriptor instead.
 func (*QuotaSlaveReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{70}
+	return file_wire_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *QuotaSlaveReply) GetShares() []*QuotaShare {
@@ -6666,7 +6737,7 @@ type QuotaRecall struct {
 
 func (x *QuotaRecall) Reset() {
 	*x = QuotaRecall{}
-	mi := &file_wire_proto_msgTypes[71]
+	mi := &file_wire_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6678,7 +6749,7 @@ func (x *QuotaRecall) String() string {
 func (*QuotaRecall) ProtoMessage() {}
 
 func (x *QuotaRecall) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[71]
+	mi := &file_wire_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6691,7 +6762,7 @@ func (x *QuotaRecall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaRecall.ProtoReflect.Descriptor instead.
 func (*QuotaRecall) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{71}
+	return file_wire_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *QuotaRecall) GetEpoch() uint64 {
@@ -6733,7 +6804,7 @@ type QuotaLimits struct {
 
 func (x *QuotaLimits) Reset() {
 	*x = QuotaLimits{}
-	mi := &file_wire_proto_msgTypes[72]
+	mi := &file_wire_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6745,7 +6816,7 @@ func (x *QuotaLimits) String() string {
 func (*QuotaLimits) ProtoMessage() {}
 
 func (x *QuotaLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[72]
+	mi := &file_wire_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6758,7 +6829,7 @@ func (x *QuotaLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaLimits.ProtoReflect.Descriptor instead.
 func (*QuotaLimits) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{72}
+	return file_wire_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *QuotaLimits) GetBlockSoft() uint64 {
@@ -6833,7 +6904,7 @@ type QuotactlRequest struct {
 
 func (x *QuotactlRequest) Reset() {
 	*x = QuotactlRequest{}
-	mi := &file_wire_proto_msgTypes[73]
+	mi := &file_wire_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6845,7 +6916,7 @@ func (x *QuotactlRequest) String() string {
 func (*QuotactlRequest) ProtoMessage() {}
 
 func (x *QuotactlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[73]
+	mi := &file_wire_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6858,7 +6929,7 @@ func (x *QuotactlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotactlRequest.ProtoReflect.Descriptor instead.
 func (*QuotactlRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{73}
+	return file_wire_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *QuotactlRequest) GetCaller() *Caller {
@@ -6939,7 +7010,7 @@ type QuotactlReply struct {
 
 func (x *QuotactlReply) Reset() {
 	*x = QuotactlReply{}
-	mi := &file_wire_proto_msgTypes[74]
+	mi := &file_wire_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6951,7 +7022,7 @@ func (x *QuotactlReply) String() string {
 func (*QuotactlReply) ProtoMessage() {}
 
 func (x *QuotactlReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[74]
+	mi := &file_wire_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6964,7 +7035,7 @@ func (x *QuotactlReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotactlReply.ProtoReflect.Descriptor instead.
 func (*QuotactlReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{74}
+	return file_wire_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *QuotactlReply) GetReports() []*QuotaReport {
@@ -7021,7 +7092,7 @@ type QuotaReport struct {
 
 func (x *QuotaReport) Reset() {
 	*x = QuotaReport{}
-	mi := &file_wire_proto_msgTypes[75]
+	mi := &file_wire_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7033,7 +7104,7 @@ func (x *QuotaReport) String() string {
 func (*QuotaReport) ProtoMessage() {}
 
 func (x *QuotaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[75]
+	mi := &file_wire_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7046,7 +7117,7 @@ func (x *QuotaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaReport.ProtoReflect.Descriptor instead.
 func (*QuotaReport) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{75}
+	return file_wire_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *QuotaReport) GetKind() uint32 {
@@ -7119,7 +7190,7 @@ type QuotaTarget struct {
 
 func (x *QuotaTarget) Reset() {
 	*x = QuotaTarget{}
-	mi := &file_wire_proto_msgTypes[76]
+	mi := &file_wire_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7131,7 +7202,7 @@ func (x *QuotaTarget) String() string {
 func (*QuotaTarget) ProtoMessage() {}
 
 func (x *QuotaTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[76]
+	mi := &file_wire_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7144,7 +7215,7 @@ func (x *QuotaTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaTarget.ProtoReflect.Descriptor instead.
 func (*QuotaTarget) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{76}
+	return file_wire_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *QuotaTarget) GetName() []byte {
@@ -7203,7 +7274,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_wire_proto_msgTypes[77]
+	mi := &file_wire_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7215,7 +7286,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[77]
+	mi := &file_wire_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7228,7 +7299,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{77}
+	return file_wire_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LookupRequest) GetCaller() *Caller {
@@ -7286,7 +7357,7 @@ type Data struct {
 
 func (x *Data) Reset() {
 	*x = Data{}
-	mi := &file_wire_proto_msgTypes[78]
+	mi := &file_wire_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7298,7 +7369,7 @@ func (x *Data) String() string {
 func (*Data) ProtoMessage() {}
 
 func (x *Data) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[78]
+	mi := &file_wire_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7311,7 +7382,7 @@ func (x *Data) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Data.ProtoReflect.Descriptor instead.
 func (*Data) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{78}
+	return file_wire_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Data) GetSize() uint64 {
@@ -7388,7 +7459,7 @@ type EntryReply struct {
 
 func (x *EntryReply) Reset() {
 	*x = EntryReply{}
-	mi := &file_wire_proto_msgTypes[79]
+	mi := &file_wire_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7400,7 +7471,7 @@ func (x *EntryReply) String() string {
 func (*EntryReply) ProtoMessage() {}
 
 func (x *EntryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[79]
+	mi := &file_wire_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7413,7 +7484,7 @@ func (x *EntryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryReply.ProtoReflect.Descriptor instead.
 func (*EntryReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{79}
+	return file_wire_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *EntryReply) GetAttr() *Attr {
@@ -7536,7 +7607,7 @@ type GetattrRequest struct {
 
 func (x *GetattrRequest) Reset() {
 	*x = GetattrRequest{}
-	mi := &file_wire_proto_msgTypes[80]
+	mi := &file_wire_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7548,7 +7619,7 @@ func (x *GetattrRequest) String() string {
 func (*GetattrRequest) ProtoMessage() {}
 
 func (x *GetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[80]
+	mi := &file_wire_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7561,7 +7632,7 @@ func (x *GetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetattrRequest.ProtoReflect.Descriptor instead.
 func (*GetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{80}
+	return file_wire_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *GetattrRequest) GetCaller() *Caller {
@@ -7620,7 +7691,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_wire_proto_msgTypes[81]
+	mi := &file_wire_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7632,7 +7703,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[81]
+	mi := &file_wire_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7645,7 +7716,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{81}
+	return file_wire_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *OpenRequest) GetCaller() *Caller {
@@ -7718,7 +7789,7 @@ type OpenAheadRequest struct {
 
 func (x *OpenAheadRequest) Reset() {
 	*x = OpenAheadRequest{}
-	mi := &file_wire_proto_msgTypes[82]
+	mi := &file_wire_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7730,7 +7801,7 @@ func (x *OpenAheadRequest) String() string {
 func (*OpenAheadRequest) ProtoMessage() {}
 
 func (x *OpenAheadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[82]
+	mi := &file_wire_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7743,7 +7814,7 @@ func (x *OpenAheadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenAheadRequest.ProtoReflect.Descriptor instead.
 func (*OpenAheadRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{82}
+	return file_wire_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *OpenAheadRequest) GetCaller() *Caller {
@@ -7782,7 +7853,7 @@ type AheadFile struct {
 
 func (x *AheadFile) Reset() {
 	*x = AheadFile{}
-	mi := &file_wire_proto_msgTypes[83]
+	mi := &file_wire_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7794,7 +7865,7 @@ func (x *AheadFile) String() string {
 func (*AheadFile) ProtoMessage() {}
 
 func (x *AheadFile) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[83]
+	mi := &file_wire_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7807,7 +7878,7 @@ func (x *AheadFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AheadFile.ProtoReflect.Descriptor instead.
 func (*AheadFile) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{83}
+	return file_wire_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *AheadFile) GetSeq() uint64 {
@@ -7857,7 +7928,7 @@ type OpenAheadReply struct {
 
 func (x *OpenAheadReply) Reset() {
 	*x = OpenAheadReply{}
-	mi := &file_wire_proto_msgTypes[84]
+	mi := &file_wire_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7869,7 +7940,7 @@ func (x *OpenAheadReply) String() string {
 func (*OpenAheadReply) ProtoMessage() {}
 
 func (x *OpenAheadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[84]
+	mi := &file_wire_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7882,7 +7953,7 @@ func (x *OpenAheadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenAheadReply.ProtoReflect.Descriptor instead.
 func (*OpenAheadReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{84}
+	return file_wire_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *OpenAheadReply) GetEntries() [][]byte {
@@ -7929,7 +8000,7 @@ type CreateRequest struct {
 
 func (x *CreateRequest) Reset() {
 	*x = CreateRequest{}
-	mi := &file_wire_proto_msgTypes[85]
+	mi := &file_wire_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7941,7 +8012,7 @@ func (x *CreateRequest) String() string {
 func (*CreateRequest) ProtoMessage() {}
 
 func (x *CreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[85]
+	mi := &file_wire_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7954,7 +8025,7 @@ func (x *CreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequest.ProtoReflect.Descriptor instead.
 func (*CreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{85}
+	return file_wire_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *CreateRequest) GetCaller() *Caller {
@@ -8085,7 +8156,7 @@ type LinkRequest struct {
 
 func (x *LinkRequest) Reset() {
 	*x = LinkRequest{}
-	mi := &file_wire_proto_msgTypes[86]
+	mi := &file_wire_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8097,7 +8168,7 @@ func (x *LinkRequest) String() string {
 func (*LinkRequest) ProtoMessage() {}
 
 func (x *LinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[86]
+	mi := &file_wire_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8110,7 +8181,7 @@ func (x *LinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRequest.ProtoReflect.Descriptor instead.
 func (*LinkRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{86}
+	return file_wire_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *LinkRequest) GetCaller() *Caller {
@@ -8182,7 +8253,7 @@ type UnlinkRequest struct {
 
 func (x *UnlinkRequest) Reset() {
 	*x = UnlinkRequest{}
-	mi := &file_wire_proto_msgTypes[87]
+	mi := &file_wire_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8194,7 +8265,7 @@ func (x *UnlinkRequest) String() string {
 func (*UnlinkRequest) ProtoMessage() {}
 
 func (x *UnlinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[87]
+	mi := &file_wire_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8207,7 +8278,7 @@ func (x *UnlinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlinkRequest.ProtoReflect.Descriptor instead.
 func (*UnlinkRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{87}
+	return file_wire_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *UnlinkRequest) GetCaller() *Caller {
@@ -8288,7 +8359,7 @@ type Remover struct {
 
 func (x *Remover) Reset() {
 	*x = Remover{}
-	mi := &file_wire_proto_msgTypes[88]
+	mi := &file_wire_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8300,7 +8371,7 @@ func (x *Remover) String() string {
 func (*Remover) ProtoMessage() {}
 
 func (x *Remover) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[88]
+	mi := &file_wire_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8313,7 +8384,7 @@ func (x *Remover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remover.ProtoReflect.Descriptor instead.
 func (*Remover) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{88}
+	return file_wire_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Remover) GetRemoval() uint64 {
@@ -8359,7 +8430,7 @@ type UnlinkReply struct {
 
 func (x *UnlinkReply) Reset() {
 	*x = UnlinkReply{}
-	mi := &file_wire_proto_msgTypes[89]
+	mi := &file_wire_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8371,7 +8442,7 @@ func (x *UnlinkReply) String() string {
 func (*UnlinkReply) ProtoMessage() {}
 
 func (x *UnlinkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[89]
+	mi := &file_wire_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8384,7 +8455,7 @@ func (x *UnlinkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlinkReply.ProtoReflect.Descriptor instead.
 func (*UnlinkReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{89}
+	return file_wire_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *UnlinkReply) GetAttr() *Attr {
@@ -8440,7 +8511,7 @@ type RenameRequest struct {
 
 func (x *RenameRequest) Reset() {
 	*x = RenameRequest{}
-	mi := &file_wire_proto_msgTypes[90]
+	mi := &file_wire_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8452,7 +8523,7 @@ func (x *RenameRequest) String() string {
 func (*RenameRequest) ProtoMessage() {}
 
 func (x *RenameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[90]
+	mi := &file_wire_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8465,7 +8536,7 @@ func (x *RenameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameRequest.ProtoReflect.Descriptor instead.
 func (*RenameRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{90}
+	return file_wire_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RenameRequest) GetCaller() *Caller {
@@ -8576,7 +8647,7 @@ type RenameReply struct {
 
 func (x *RenameReply) Reset() {
 	*x = RenameReply{}
-	mi := &file_wire_proto_msgTypes[91]
+	mi := &file_wire_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8588,7 +8659,7 @@ func (x *RenameReply) String() string {
 func (*RenameReply) ProtoMessage() {}
 
 func (x *RenameReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[91]
+	mi := &file_wire_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8601,7 +8672,7 @@ func (x *RenameReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameReply.ProtoReflect.Descriptor instead.
 func (*RenameReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{91}
+	return file_wire_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RenameReply) GetMoved() *Attr {
@@ -8664,7 +8735,7 @@ type SetattrRequest struct {
 
 func (x *SetattrRequest) Reset() {
 	*x = SetattrRequest{}
-	mi := &file_wire_proto_msgTypes[92]
+	mi := &file_wire_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8676,7 +8747,7 @@ func (x *SetattrRequest) String() string {
 func (*SetattrRequest) ProtoMessage() {}
 
 func (x *SetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[92]
+	mi := &file_wire_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8689,7 +8760,7 @@ func (x *SetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetattrRequest.ProtoReflect.Descriptor instead.
 func (*SetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{92}
+	return file_wire_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SetattrRequest) GetCaller() *Caller {
@@ -8772,7 +8843,7 @@ type ReaddirRequest struct {
 
 func (x *ReaddirRequest) Reset() {
 	*x = ReaddirRequest{}
-	mi := &file_wire_proto_msgTypes[93]
+	mi := &file_wire_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8784,7 +8855,7 @@ func (x *ReaddirRequest) String() string {
 func (*ReaddirRequest) ProtoMessage() {}
 
 func (x *ReaddirRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[93]
+	mi := &file_wire_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8797,7 +8868,7 @@ func (x *ReaddirRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaddirRequest.ProtoReflect.Descriptor instead.
 func (*ReaddirRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{93}
+	return file_wire_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ReaddirRequest) GetCaller() *Caller {
@@ -8876,7 +8947,7 @@ type ReaddirReply struct {
 
 func (x *ReaddirReply) Reset() {
 	*x = ReaddirReply{}
-	mi := &file_wire_proto_msgTypes[94]
+	mi := &file_wire_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8888,7 +8959,7 @@ func (x *ReaddirReply) String() string {
 func (*ReaddirReply) ProtoMessage() {}
 
 func (x *ReaddirReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[94]
+	mi := &file_wire_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8901,7 +8972,7 @@ func (x *ReaddirReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaddirReply.ProtoReflect.Descriptor instead.
 func (*ReaddirReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{94}
+	return file_wire_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ReaddirReply) GetCount() uint32 {
@@ -8943,7 +9014,7 @@ type Dirent struct {
 
 func (x *Dirent) Reset() {
 	*x = Dirent{}
-	mi := &file_wire_proto_msgTypes[95]
+	mi := &file_wire_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8955,7 +9026,7 @@ func (x *Dirent) String() string {
 func (*Dirent) ProtoMessage() {}
 
 func (x *Dirent) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[95]
+	mi := &file_wire_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8968,7 +9039,7 @@ func (x *Dirent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dirent.ProtoReflect.Descriptor instead.
 func (*Dirent) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{95}
+	return file_wire_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Dirent) GetCookie() uint64 {
@@ -9046,7 +9117,7 @@ type XattrRequest struct {
 
 func (x *XattrRequest) Reset() {
 	*x = XattrRequest{}
-	mi := &file_wire_proto_msgTypes[96]
+	mi := &file_wire_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9058,7 +9129,7 @@ func (x *XattrRequest) String() string {
 func (*XattrRequest) ProtoMessage() {}
 
 func (x *XattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[96]
+	mi := &file_wire_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9071,7 +9142,7 @@ func (x *XattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XattrRequest.ProtoReflect.Descriptor instead.
 func (*XattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{96}
+	return file_wire_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *XattrRequest) GetCaller() *Caller {
@@ -9145,7 +9216,7 @@ type XattrReply struct {
 
 func (x *XattrReply) Reset() {
 	*x = XattrReply{}
-	mi := &file_wire_proto_msgTypes[97]
+	mi := &file_wire_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9157,7 +9228,7 @@ func (x *XattrReply) String() string {
 func (*XattrReply) ProtoMessage() {}
 
 func (x *XattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[97]
+	mi := &file_wire_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9170,7 +9241,7 @@ func (x *XattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XattrReply.ProtoReflect.Descriptor instead.
 func (*XattrReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{97}
+	return file_wire_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *XattrReply) GetValue() []byte {
@@ -9216,7 +9287,7 @@ type ReadDataRequest struct {
 
 func (x *ReadDataRequest) Reset() {
 	*x = ReadDataRequest{}
-	mi := &file_wire_proto_msgTypes[98]
+	mi := &file_wire_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9228,7 +9299,7 @@ func (x *ReadDataRequest) String() string {
 func (*ReadDataRequest) ProtoMessage() {}
 
 func (x *ReadDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[98]
+	mi := &file_wire_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9241,7 +9312,7 @@ func (x *ReadDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDataRequest.ProtoReflect.Descriptor instead.
 func (*ReadDataRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{98}
+	return file_wire_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ReadDataRequest) GetCaller() *Caller {
@@ -9289,7 +9360,7 @@ type ReadDataReply struct {
 
 func (x *ReadDataReply) Reset() {
 	*x = ReadDataReply{}
-	mi := &file_wire_proto_msgTypes[99]
+	mi := &file_wire_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9301,7 +9372,7 @@ func (x *ReadDataReply) String() string {
 func (*ReadDataReply) ProtoMessage() {}
 
 func (x *ReadDataReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[99]
+	mi := &file_wire_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9314,7 +9385,7 @@ func (x *ReadDataReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDataReply.ProtoReflect.Descriptor instead.
 func (*ReadDataReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{99}
+	return file_wire_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ReadDataReply) GetData() *Data {
@@ -9339,7 +9410,7 @@ type DataExtent struct {
 
 func (x *DataExtent) Reset() {
 	*x = DataExtent{}
-	mi := &file_wire_proto_msgTypes[100]
+	mi := &file_wire_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9351,7 +9422,7 @@ func (x *DataExtent) String() string {
 func (*DataExtent) ProtoMessage() {}
 
 func (x *DataExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[100]
+	mi := &file_wire_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9364,7 +9435,7 @@ func (x *DataExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataExtent.ProtoReflect.Descriptor instead.
 func (*DataExtent) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{100}
+	return file_wire_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DataExtent) GetOffset() uint64 {
@@ -9435,7 +9506,7 @@ type SizeReport struct {
 
 func (x *SizeReport) Reset() {
 	*x = SizeReport{}
-	mi := &file_wire_proto_msgTypes[101]
+	mi := &file_wire_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9447,7 +9518,7 @@ func (x *SizeReport) String() string {
 func (*SizeReport) ProtoMessage() {}
 
 func (x *SizeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[101]
+	mi := &file_wire_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9460,7 +9531,7 @@ func (x *SizeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SizeReport.ProtoReflect.Descriptor instead.
 func (*SizeReport) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{101}
+	return file_wire_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SizeReport) GetSeq() uint64 {
@@ -9617,7 +9688,7 @@ type CloseRequest struct {
 
 func (x *CloseRequest) Reset() {
 	*x = CloseRequest{}
-	mi := &file_wire_proto_msgTypes[102]
+	mi := &file_wire_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9629,7 +9700,7 @@ func (x *CloseRequest) String() string {
 func (*CloseRequest) ProtoMessage() {}
 
 func (x *CloseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[102]
+	mi := &file_wire_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9642,7 +9713,7 @@ func (x *CloseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRequest.ProtoReflect.Descriptor instead.
 func (*CloseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{102}
+	return file_wire_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *CloseRequest) GetSeq() uint64 {
@@ -9690,7 +9761,7 @@ type ReportSizesRequest struct {
 
 func (x *ReportSizesRequest) Reset() {
 	*x = ReportSizesRequest{}
-	mi := &file_wire_proto_msgTypes[103]
+	mi := &file_wire_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9702,7 +9773,7 @@ func (x *ReportSizesRequest) String() string {
 func (*ReportSizesRequest) ProtoMessage() {}
 
 func (x *ReportSizesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[103]
+	mi := &file_wire_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9715,7 +9786,7 @@ func (x *ReportSizesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportSizesRequest.ProtoReflect.Descriptor instead.
 func (*ReportSizesRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{103}
+	return file_wire_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ReportSizesRequest) GetReports() []*SizeReport {
@@ -9738,7 +9809,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_wire_proto_msgTypes[104]
+	mi := &file_wire_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9750,7 +9821,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[104]
+	mi := &file_wire_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9763,7 +9834,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{104}
+	return file_wire_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ReportReply) GetData() []*Data {
@@ -9790,7 +9861,7 @@ type ReopenRequest struct {
 
 func (x *ReopenRequest) Reset() {
 	*x = ReopenRequest{}
-	mi := &file_wire_proto_msgTypes[105]
+	mi := &file_wire_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9802,7 +9873,7 @@ func (x *ReopenRequest) String() string {
 func (*ReopenRequest) ProtoMessage() {}
 
 func (x *ReopenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[105]
+	mi := &file_wire_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9815,7 +9886,7 @@ func (x *ReopenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenRequest.ProtoReflect.Descriptor instead.
 func (*ReopenRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{105}
+	return file_wire_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ReopenRequest) GetOpens() []*Reopen {
@@ -9847,7 +9918,7 @@ type Reopen struct {
 
 func (x *Reopen) Reset() {
 	*x = Reopen{}
-	mi := &file_wire_proto_msgTypes[106]
+	mi := &file_wire_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9859,7 +9930,7 @@ func (x *Reopen) String() string {
 func (*Reopen) ProtoMessage() {}
 
 func (x *Reopen) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[106]
+	mi := &file_wire_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9872,7 +9943,7 @@ func (x *Reopen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reopen.ProtoReflect.Descriptor instead.
 func (*Reopen) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{106}
+	return file_wire_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Reopen) GetSeq() uint64 {
@@ -9954,7 +10025,7 @@ type ChangelogRequest struct {
 
 func (x *ChangelogRequest) Reset() {
 	*x = ChangelogRequest{}
-	mi := &file_wire_proto_msgTypes[107]
+	mi := &file_wire_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9966,7 +10037,7 @@ func (x *ChangelogRequest) String() string {
 func (*ChangelogRequest) ProtoMessage() {}
 
 func (x *ChangelogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[107]
+	mi := &file_wire_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9979,7 +10050,7 @@ func (x *ChangelogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangelogRequest.ProtoReflect.Descriptor instead.
 func (*ChangelogRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{107}
+	return file_wire_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ChangelogRequest) GetCaller() *Caller {
@@ -10027,7 +10098,7 @@ type ChangelogReply struct {
 
 func (x *ChangelogReply) Reset() {
 	*x = ChangelogReply{}
-	mi := &file_wire_proto_msgTypes[108]
+	mi := &file_wire_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10039,7 +10110,7 @@ func (x *ChangelogReply) String() string {
 func (*ChangelogReply) ProtoMessage() {}
 
 func (x *ChangelogReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[108]
+	mi := &file_wire_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10052,7 +10123,7 @@ func (x *ChangelogReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangelogReply.ProtoReflect.Descriptor instead.
 func (*ChangelogReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{108}
+	return file_wire_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ChangelogReply) GetPage() []byte {
@@ -10072,7 +10143,7 @@ type ReopenReply struct {
 
 func (x *ReopenReply) Reset() {
 	*x = ReopenReply{}
-	mi := &file_wire_proto_msgTypes[109]
+	mi := &file_wire_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10084,7 +10155,7 @@ func (x *ReopenReply) String() string {
 func (*ReopenReply) ProtoMessage() {}
 
 func (x *ReopenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[109]
+	mi := &file_wire_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10097,7 +10168,7 @@ func (x *ReopenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenReply.ProtoReflect.Descriptor instead.
 func (*ReopenReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{109}
+	return file_wire_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ReopenReply) GetStatus() []uint32 {
@@ -10119,7 +10190,7 @@ type SyncRequest struct {
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10131,7 +10202,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10144,7 +10215,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{110}
+	return file_wire_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *SyncRequest) GetSeq() uint64 {
@@ -10178,7 +10249,7 @@ type SeqReply struct {
 
 func (x *SeqReply) Reset() {
 	*x = SeqReply{}
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10190,7 +10261,7 @@ func (x *SeqReply) String() string {
 func (*SeqReply) ProtoMessage() {}
 
 func (x *SeqReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10203,7 +10274,7 @@ func (x *SeqReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeqReply.ProtoReflect.Descriptor instead.
 func (*SeqReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{111}
+	return file_wire_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SeqReply) GetFirst() uint64 {
@@ -10233,7 +10304,7 @@ type PathRequest struct {
 
 func (x *PathRequest) Reset() {
 	*x = PathRequest{}
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10245,7 +10316,7 @@ func (x *PathRequest) String() string {
 func (*PathRequest) ProtoMessage() {}
 
 func (x *PathRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10258,7 +10329,7 @@ func (x *PathRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathRequest.ProtoReflect.Descriptor instead.
 func (*PathRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{112}
+	return file_wire_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *PathRequest) GetCaller() *Caller {
@@ -10298,7 +10369,7 @@ type PathReply struct {
 
 func (x *PathReply) Reset() {
 	*x = PathReply{}
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10310,7 +10381,7 @@ func (x *PathReply) String() string {
 func (*PathReply) ProtoMessage() {}
 
 func (x *PathReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10323,7 +10394,7 @@ func (x *PathReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathReply.ProtoReflect.Descriptor instead.
 func (*PathReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{113}
+	return file_wire_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *PathReply) GetPaths() [][]byte {
@@ -10350,7 +10421,7 @@ type LayoutRequest struct {
 
 func (x *LayoutRequest) Reset() {
 	*x = LayoutRequest{}
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10362,7 +10433,7 @@ func (x *LayoutRequest) String() string {
 func (*LayoutRequest) ProtoMessage() {}
 
 func (x *LayoutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10375,7 +10446,7 @@ func (x *LayoutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutRequest.ProtoReflect.Descriptor instead.
 func (*LayoutRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{114}
+	return file_wire_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *LayoutRequest) GetCaller() *Caller {
@@ -10439,7 +10510,7 @@ type LayoutIntentRequest struct {
 
 func (x *LayoutIntentRequest) Reset() {
 	*x = LayoutIntentRequest{}
-	mi := &file_wire_proto_msgTypes[115]
+	mi := &file_wire_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10451,7 +10522,7 @@ func (x *LayoutIntentRequest) String() string {
 func (*LayoutIntentRequest) ProtoMessage() {}
 
 func (x *LayoutIntentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[115]
+	mi := &file_wire_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10464,7 +10535,7 @@ func (x *LayoutIntentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutIntentRequest.ProtoReflect.Descriptor instead.
 func (*LayoutIntentRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{115}
+	return file_wire_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *LayoutIntentRequest) GetCaller() *Caller {
@@ -10542,7 +10613,7 @@ type LayoutEditRequest struct {
 
 func (x *LayoutEditRequest) Reset() {
 	*x = LayoutEditRequest{}
-	mi := &file_wire_proto_msgTypes[116]
+	mi := &file_wire_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10554,7 +10625,7 @@ func (x *LayoutEditRequest) String() string {
 func (*LayoutEditRequest) ProtoMessage() {}
 
 func (x *LayoutEditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[116]
+	mi := &file_wire_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10567,7 +10638,7 @@ func (x *LayoutEditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutEditRequest.ProtoReflect.Descriptor instead.
 func (*LayoutEditRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{116}
+	return file_wire_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *LayoutEditRequest) GetCaller() *Caller {
@@ -10668,7 +10739,7 @@ type SwapLayoutsRequest struct {
 
 func (x *SwapLayoutsRequest) Reset() {
 	*x = SwapLayoutsRequest{}
-	mi := &file_wire_proto_msgTypes[117]
+	mi := &file_wire_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10680,7 +10751,7 @@ func (x *SwapLayoutsRequest) String() string {
 func (*SwapLayoutsRequest) ProtoMessage() {}
 
 func (x *SwapLayoutsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[117]
+	mi := &file_wire_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10693,7 +10764,7 @@ func (x *SwapLayoutsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapLayoutsRequest.ProtoReflect.Descriptor instead.
 func (*SwapLayoutsRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{117}
+	return file_wire_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *SwapLayoutsRequest) GetCaller() *Caller {
@@ -10768,7 +10839,7 @@ type ParentsReply struct {
 
 func (x *ParentsReply) Reset() {
 	*x = ParentsReply{}
-	mi := &file_wire_proto_msgTypes[118]
+	mi := &file_wire_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10780,7 +10851,7 @@ func (x *ParentsReply) String() string {
 func (*ParentsReply) ProtoMessage() {}
 
 func (x *ParentsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[118]
+	mi := &file_wire_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10793,7 +10864,7 @@ func (x *ParentsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentsReply.ProtoReflect.Descriptor instead.
 func (*ParentsReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{118}
+	return file_wire_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ParentsReply) GetLinks() []*ParentsReply_Link {
@@ -10818,7 +10889,7 @@ type PermitRequest struct {
 
 func (x *PermitRequest) Reset() {
 	*x = PermitRequest{}
-	mi := &file_wire_proto_msgTypes[119]
+	mi := &file_wire_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10830,7 +10901,7 @@ func (x *PermitRequest) String() string {
 func (*PermitRequest) ProtoMessage() {}
 
 func (x *PermitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[119]
+	mi := &file_wire_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10843,7 +10914,7 @@ func (x *PermitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermitRequest.ProtoReflect.Descriptor instead.
 func (*PermitRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{119}
+	return file_wire_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *PermitRequest) GetSeq() uint64 {
@@ -10890,7 +10961,7 @@ type PermitReply struct {
 
 func (x *PermitReply) Reset() {
 	*x = PermitReply{}
-	mi := &file_wire_proto_msgTypes[120]
+	mi := &file_wire_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10902,7 +10973,7 @@ func (x *PermitReply) String() string {
 func (*PermitReply) ProtoMessage() {}
 
 func (x *PermitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[120]
+	mi := &file_wire_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10915,7 +10986,7 @@ func (x *PermitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermitReply.ProtoReflect.Descriptor instead.
 func (*PermitReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{120}
+	return file_wire_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *PermitReply) GetCapabilities() []byte {
@@ -10941,7 +11012,7 @@ type FailCopyRequest struct {
 
 func (x *FailCopyRequest) Reset() {
 	*x = FailCopyRequest{}
-	mi := &file_wire_proto_msgTypes[121]
+	mi := &file_wire_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10953,7 +11024,7 @@ func (x *FailCopyRequest) String() string {
 func (*FailCopyRequest) ProtoMessage() {}
 
 func (x *FailCopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[121]
+	mi := &file_wire_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10966,7 +11037,7 @@ func (x *FailCopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailCopyRequest.ProtoReflect.Descriptor instead.
 func (*FailCopyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{121}
+	return file_wire_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *FailCopyRequest) GetSeq() uint64 {
@@ -11021,7 +11092,7 @@ type FailCopyReply struct {
 
 func (x *FailCopyReply) Reset() {
 	*x = FailCopyReply{}
-	mi := &file_wire_proto_msgTypes[122]
+	mi := &file_wire_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11033,7 +11104,7 @@ func (x *FailCopyReply) String() string {
 func (*FailCopyReply) ProtoMessage() {}
 
 func (x *FailCopyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[122]
+	mi := &file_wire_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11046,7 +11117,7 @@ func (x *FailCopyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailCopyReply.ProtoReflect.Descriptor instead.
 func (*FailCopyReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{122}
+	return file_wire_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *FailCopyReply) GetLayout() []byte {
@@ -11075,7 +11146,7 @@ type MirrorRequest struct {
 
 func (x *MirrorRequest) Reset() {
 	*x = MirrorRequest{}
-	mi := &file_wire_proto_msgTypes[123]
+	mi := &file_wire_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11087,7 +11158,7 @@ func (x *MirrorRequest) String() string {
 func (*MirrorRequest) ProtoMessage() {}
 
 func (x *MirrorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[123]
+	mi := &file_wire_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11100,7 +11171,7 @@ func (x *MirrorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorRequest.ProtoReflect.Descriptor instead.
 func (*MirrorRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{123}
+	return file_wire_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *MirrorRequest) GetCaller() *Caller {
@@ -11184,7 +11255,7 @@ type MirrorReply struct {
 
 func (x *MirrorReply) Reset() {
 	*x = MirrorReply{}
-	mi := &file_wire_proto_msgTypes[124]
+	mi := &file_wire_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11196,7 +11267,7 @@ func (x *MirrorReply) String() string {
 func (*MirrorReply) ProtoMessage() {}
 
 func (x *MirrorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[124]
+	mi := &file_wire_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11209,7 +11280,7 @@ func (x *MirrorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorReply.ProtoReflect.Descriptor instead.
 func (*MirrorReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{124}
+	return file_wire_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *MirrorReply) GetCursor() []byte {
@@ -11269,7 +11340,7 @@ type MirrorDifference struct {
 
 func (x *MirrorDifference) Reset() {
 	*x = MirrorDifference{}
-	mi := &file_wire_proto_msgTypes[125]
+	mi := &file_wire_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11281,7 +11352,7 @@ func (x *MirrorDifference) String() string {
 func (*MirrorDifference) ProtoMessage() {}
 
 func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[125]
+	mi := &file_wire_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11294,7 +11365,7 @@ func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorDifference.ProtoReflect.Descriptor instead.
 func (*MirrorDifference) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{125}
+	return file_wire_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *MirrorDifference) GetMirror() uint32 {
@@ -11364,7 +11435,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_wire_proto_msgTypes[126]
+	mi := &file_wire_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11376,7 +11447,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[126]
+	mi := &file_wire_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11389,7 +11460,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{126}
+	return file_wire_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *Object) GetGroup() uint32 {
@@ -11476,7 +11547,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wire_proto_msgTypes[127]
+	mi := &file_wire_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11488,7 +11559,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[127]
+	mi := &file_wire_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11501,7 +11572,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{127}
+	return file_wire_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ReadRequest) GetObject() *Object {
@@ -11545,7 +11616,7 @@ type ReadReply struct {
 
 func (x *ReadReply) Reset() {
 	*x = ReadReply{}
-	mi := &file_wire_proto_msgTypes[128]
+	mi := &file_wire_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11557,7 +11628,7 @@ func (x *ReadReply) String() string {
 func (*ReadReply) ProtoMessage() {}
 
 func (x *ReadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[128]
+	mi := &file_wire_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11570,7 +11641,7 @@ func (x *ReadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReply.ProtoReflect.Descriptor instead.
 func (*ReadReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{128}
+	return file_wire_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ReadReply) GetSize() uint64 {
@@ -11624,7 +11695,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_wire_proto_msgTypes[129]
+	mi := &file_wire_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11636,7 +11707,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[129]
+	mi := &file_wire_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11649,7 +11720,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{129}
+	return file_wire_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *WriteRequest) GetObject() *Object {
@@ -11799,7 +11870,7 @@ type ObjectReply struct {
 
 func (x *ObjectReply) Reset() {
 	*x = ObjectReply{}
-	mi := &file_wire_proto_msgTypes[130]
+	mi := &file_wire_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11811,7 +11882,7 @@ func (x *ObjectReply) String() string {
 func (*ObjectReply) ProtoMessage() {}
 
 func (x *ObjectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[130]
+	mi := &file_wire_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11824,7 +11895,7 @@ func (x *ObjectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectReply.ProtoReflect.Descriptor instead.
 func (*ObjectReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{130}
+	return file_wire_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ObjectReply) GetSize() uint64 {
@@ -11930,7 +12001,7 @@ type PunchRequest struct {
 
 func (x *PunchRequest) Reset() {
 	*x = PunchRequest{}
-	mi := &file_wire_proto_msgTypes[131]
+	mi := &file_wire_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11942,7 +12013,7 @@ func (x *PunchRequest) String() string {
 func (*PunchRequest) ProtoMessage() {}
 
 func (x *PunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[131]
+	mi := &file_wire_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11955,7 +12026,7 @@ func (x *PunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PunchRequest.ProtoReflect.Descriptor instead.
 func (*PunchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{131}
+	return file_wire_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *PunchRequest) GetObject() *Object {
@@ -12035,7 +12106,7 @@ type FallocateRequest struct {
 
 func (x *FallocateRequest) Reset() {
 	*x = FallocateRequest{}
-	mi := &file_wire_proto_msgTypes[132]
+	mi := &file_wire_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12047,7 +12118,7 @@ func (x *FallocateRequest) String() string {
 func (*FallocateRequest) ProtoMessage() {}
 
 func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[132]
+	mi := &file_wire_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12060,7 +12131,7 @@ func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FallocateRequest.ProtoReflect.Descriptor instead.
 func (*FallocateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{132}
+	return file_wire_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *FallocateRequest) GetObject() *Object {
@@ -12169,7 +12240,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_wire_proto_msgTypes[133]
+	mi := &file_wire_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12181,7 +12252,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[133]
+	mi := &file_wire_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12194,7 +12265,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{133}
+	return file_wire_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *SeekRequest) GetObject() *Object {
@@ -12236,7 +12307,7 @@ type GlimpseRequest struct {
 
 func (x *GlimpseRequest) Reset() {
 	*x = GlimpseRequest{}
-	mi := &file_wire_proto_msgTypes[134]
+	mi := &file_wire_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12248,7 +12319,7 @@ func (x *GlimpseRequest) String() string {
 func (*GlimpseRequest) ProtoMessage() {}
 
 func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[134]
+	mi := &file_wire_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12261,7 +12332,7 @@ func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseRequest.ProtoReflect.Descriptor instead.
 func (*GlimpseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{134}
+	return file_wire_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *GlimpseRequest) GetObject() *Object {
@@ -12293,7 +12364,7 @@ type AdviseRequest struct {
 
 func (x *AdviseRequest) Reset() {
 	*x = AdviseRequest{}
-	mi := &file_wire_proto_msgTypes[135]
+	mi := &file_wire_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12305,7 +12376,7 @@ func (x *AdviseRequest) String() string {
 func (*AdviseRequest) ProtoMessage() {}
 
 func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[135]
+	mi := &file_wire_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12318,7 +12389,7 @@ func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseRequest.ProtoReflect.Descriptor instead.
 func (*AdviseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{135}
+	return file_wire_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *AdviseRequest) GetObject() *Object {
@@ -12359,7 +12430,7 @@ type ObjectSyncRequest struct {
 
 func (x *ObjectSyncRequest) Reset() {
 	*x = ObjectSyncRequest{}
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12371,7 +12442,7 @@ func (x *ObjectSyncRequest) String() string {
 func (*ObjectSyncRequest) ProtoMessage() {}
 
 func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12384,7 +12455,7 @@ func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSyncRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{136}
+	return file_wire_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *ObjectSyncRequest) GetObject() *Object {
@@ -12419,7 +12490,7 @@ type ObjectSetattrRequest struct {
 
 func (x *ObjectSetattrRequest) Reset() {
 	*x = ObjectSetattrRequest{}
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12431,7 +12502,7 @@ func (x *ObjectSetattrRequest) String() string {
 func (*ObjectSetattrRequest) ProtoMessage() {}
 
 func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12444,7 +12515,7 @@ func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSetattrRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{137}
+	return file_wire_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ObjectSetattrRequest) GetObject() *Object {
@@ -12516,7 +12587,7 @@ type PrecreateRequest struct {
 
 func (x *PrecreateRequest) Reset() {
 	*x = PrecreateRequest{}
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12528,7 +12599,7 @@ func (x *PrecreateRequest) String() string {
 func (*PrecreateRequest) ProtoMessage() {}
 
 func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12541,7 +12612,7 @@ func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateRequest.ProtoReflect.Descriptor instead.
 func (*PrecreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{138}
+	return file_wire_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *PrecreateRequest) GetGroup() uint32 {
@@ -12605,7 +12676,7 @@ type PrecreateReply struct {
 
 func (x *PrecreateReply) Reset() {
 	*x = PrecreateReply{}
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12617,7 +12688,7 @@ func (x *PrecreateReply) String() string {
 func (*PrecreateReply) ProtoMessage() {}
 
 func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12630,7 +12701,7 @@ func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateReply.ProtoReflect.Descriptor instead.
 func (*PrecreateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{139}
+	return file_wire_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *PrecreateReply) GetLast() uint64 {
@@ -12667,7 +12738,7 @@ type ListedObject struct {
 
 func (x *ListedObject) Reset() {
 	*x = ListedObject{}
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12679,7 +12750,7 @@ func (x *ListedObject) String() string {
 func (*ListedObject) ProtoMessage() {}
 
 func (x *ListedObject) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12692,7 +12763,7 @@ func (x *ListedObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedObject.ProtoReflect.Descriptor instead.
 func (*ListedObject) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{140}
+	return file_wire_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ListedObject) GetObject() *Object {
@@ -12748,7 +12819,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12760,7 +12831,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12773,7 +12844,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{141}
+	return file_wire_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *Placement) GetComplete() bool {
@@ -12864,7 +12935,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12876,7 +12947,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12889,7 +12960,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{142}
+	return file_wire_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *DestroyRequest) GetGroup() uint32 {
@@ -12940,7 +13011,7 @@ type HealRequest struct {
 
 func (x *HealRequest) Reset() {
 	*x = HealRequest{}
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12952,7 +13023,7 @@ func (x *HealRequest) String() string {
 func (*HealRequest) ProtoMessage() {}
 
 func (x *HealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12965,7 +13036,7 @@ func (x *HealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealRequest.ProtoReflect.Descriptor instead.
 func (*HealRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{143}
+	return file_wire_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *HealRequest) GetVerb() HealRequest_Verb {
@@ -13094,7 +13165,7 @@ type FetchSource struct {
 
 func (x *FetchSource) Reset() {
 	*x = FetchSource{}
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13106,7 +13177,7 @@ func (x *FetchSource) String() string {
 func (*FetchSource) ProtoMessage() {}
 
 func (x *FetchSource) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13119,7 +13190,7 @@ func (x *FetchSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchSource.ProtoReflect.Descriptor instead.
 func (*FetchSource) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{144}
+	return file_wire_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *FetchSource) GetTarget() []byte {
@@ -13194,7 +13265,7 @@ type HealReply struct {
 
 func (x *HealReply) Reset() {
 	*x = HealReply{}
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13206,7 +13277,7 @@ func (x *HealReply) String() string {
 func (*HealReply) ProtoMessage() {}
 
 func (x *HealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13219,7 +13290,7 @@ func (x *HealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealReply.ProtoReflect.Descriptor instead.
 func (*HealReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{145}
+	return file_wire_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *HealReply) GetRecovering() bool {
@@ -13430,7 +13501,7 @@ type FenceRefusal struct {
 
 func (x *FenceRefusal) Reset() {
 	*x = FenceRefusal{}
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13442,7 +13513,7 @@ func (x *FenceRefusal) String() string {
 func (*FenceRefusal) ProtoMessage() {}
 
 func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13455,7 +13526,7 @@ func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRefusal.ProtoReflect.Descriptor instead.
 func (*FenceRefusal) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{146}
+	return file_wire_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *FenceRefusal) GetSeq() uint64 {
@@ -13500,7 +13571,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13512,7 +13583,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13525,7 +13596,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{147}
+	return file_wire_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *TrashRequest) GetCaller() *Caller {
@@ -13622,7 +13693,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13634,7 +13705,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13647,7 +13718,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{148}
+	return file_wire_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *TrashReply) GetResult() []byte {
@@ -13667,7 +13738,7 @@ type ReclaimRequest struct {
 
 func (x *ReclaimRequest) Reset() {
 	*x = ReclaimRequest{}
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13679,7 +13750,7 @@ func (x *ReclaimRequest) String() string {
 func (*ReclaimRequest) ProtoMessage() {}
 
 func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13692,7 +13763,7 @@ func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
 func (*ReclaimRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{149}
+	return file_wire_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *ReclaimRequest) GetAvailBytes() uint64 {
@@ -13720,7 +13791,7 @@ type DelegateRequest struct {
 
 func (x *DelegateRequest) Reset() {
 	*x = DelegateRequest{}
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13732,7 +13803,7 @@ func (x *DelegateRequest) String() string {
 func (*DelegateRequest) ProtoMessage() {}
 
 func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13745,7 +13816,7 @@ func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateRequest.ProtoReflect.Descriptor instead.
 func (*DelegateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{150}
+	return file_wire_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *DelegateRequest) GetSeqs() []uint64 {
@@ -13801,7 +13872,7 @@ type QuotaOwner struct {
 
 func (x *QuotaOwner) Reset() {
 	*x = QuotaOwner{}
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13813,7 +13884,7 @@ func (x *QuotaOwner) String() string {
 func (*QuotaOwner) ProtoMessage() {}
 
 func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13826,7 +13897,7 @@ func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaOwner.ProtoReflect.Descriptor instead.
 func (*QuotaOwner) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{151}
+	return file_wire_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *QuotaOwner) GetUid() uint32 {
@@ -13870,7 +13941,7 @@ type DelegateReply struct {
 
 func (x *DelegateReply) Reset() {
 	*x = DelegateReply{}
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13882,7 +13953,7 @@ func (x *DelegateReply) String() string {
 func (*DelegateReply) ProtoMessage() {}
 
 func (x *DelegateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13895,7 +13966,7 @@ func (x *DelegateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateReply.ProtoReflect.Descriptor instead.
 func (*DelegateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{152}
+	return file_wire_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *DelegateReply) GetLayout() []byte {
@@ -13952,7 +14023,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13964,7 +14035,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13977,7 +14048,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{153}
+	return file_wire_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *BatchRequest) GetCallers() []*Caller {
@@ -14038,7 +14109,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14050,7 +14121,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14063,7 +14134,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{154}
+	return file_wire_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *Change) GetKind() uint32 {
@@ -14210,7 +14281,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_wire_proto_msgTypes[155]
+	mi := &file_wire_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14222,7 +14293,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[155]
+	mi := &file_wire_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14235,7 +14306,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{155}
+	return file_wire_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *BatchReply) GetRecovery() []byte {
@@ -14264,7 +14335,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_wire_proto_msgTypes[156]
+	mi := &file_wire_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14276,7 +14347,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[156]
+	mi := &file_wire_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14289,7 +14360,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{156}
+	return file_wire_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *RecallRequest) GetInos() []uint64 {
@@ -14316,7 +14387,7 @@ type RecallReply struct {
 
 func (x *RecallReply) Reset() {
 	*x = RecallReply{}
-	mi := &file_wire_proto_msgTypes[157]
+	mi := &file_wire_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14328,7 +14399,7 @@ func (x *RecallReply) String() string {
 func (*RecallReply) ProtoMessage() {}
 
 func (x *RecallReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[157]
+	mi := &file_wire_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14341,7 +14412,7 @@ func (x *RecallReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallReply.ProtoReflect.Descriptor instead.
 func (*RecallReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{157}
+	return file_wire_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *RecallReply) GetFloor() uint64 {
@@ -14366,7 +14437,7 @@ type TruncateNotice struct {
 
 func (x *TruncateNotice) Reset() {
 	*x = TruncateNotice{}
-	mi := &file_wire_proto_msgTypes[158]
+	mi := &file_wire_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14378,7 +14449,7 @@ func (x *TruncateNotice) String() string {
 func (*TruncateNotice) ProtoMessage() {}
 
 func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[158]
+	mi := &file_wire_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14391,7 +14462,7 @@ func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNotice.ProtoReflect.Descriptor instead.
 func (*TruncateNotice) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{158}
+	return file_wire_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *TruncateNotice) GetSeq() uint64 {
@@ -14434,7 +14505,7 @@ type TruncateNoticeReply struct {
 
 func (x *TruncateNoticeReply) Reset() {
 	*x = TruncateNoticeReply{}
-	mi := &file_wire_proto_msgTypes[159]
+	mi := &file_wire_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14446,7 +14517,7 @@ func (x *TruncateNoticeReply) String() string {
 func (*TruncateNoticeReply) ProtoMessage() {}
 
 func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[159]
+	mi := &file_wire_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14459,7 +14530,7 @@ func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNoticeReply.ProtoReflect.Descriptor instead.
 func (*TruncateNoticeReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{159}
+	return file_wire_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *TruncateNoticeReply) GetReady() bool {
@@ -14487,7 +14558,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[160]
+	mi := &file_wire_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14499,7 +14570,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[160]
+	mi := &file_wire_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14512,7 +14583,7 @@ func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentsReply_Link.ProtoReflect.Descriptor instead.
 func (*ParentsReply_Link) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{118, 0}
+	return file_wire_proto_rawDescGZIP(), []int{119, 0}
 }
 
 func (x *ParentsReply_Link) GetSeq() uint64 {
@@ -15045,7 +15116,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\fR\x05value\".\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
-	"\x04osts\x18\x02 \x01(\fR\x04osts\"\xb6\x03\n" +
+	"\x04osts\x18\x02 \x01(\fR\x04osts\"\x8e\x04\n" +
 	"\x06Config\x12\x16\n" +
 	"\x06fsname\x18\x01 \x01(\fR\x06fsname\x12\x17\n" +
 	"\afs_uuid\x18\x02 \x01(\fR\x06fsUuid\x12\x18\n" +
@@ -15058,9 +15129,15 @@ const file_wire_proto_rawDesc = "" +
 	"\bnodemaps\x18\x11 \x01(\fR\bnodemaps\x12%\n" +
 	"\x0ecapability_key\x18\x12 \x01(\fR\rcapabilityKey\x12\x1d\n" +
 	"\n" +
-	"clock_nsec\x18\x13 \x01(\x12R\tclockNsec\x12\x18\n" +
+	"clock_nsec\x18\x13 \x01(\x12R\tclockNsec\x124\n" +
+	"\n" +
+	"other_keys\x18= \x03(\v2\x15.strake.wire.OtherKeyR\totherKeys\x12 \n" +
+	"\vauthorities\x18> \x01(\fR\vauthorities\x12\x18\n" +
 	"\alineage\x182 \x01(\x06R\alineage\x12+\n" +
-	"\x04page\x18< \x01(\v2\x17.strake.wire.ConfigPageR\x04page\"\x94\x01\n" +
+	"\x04page\x18< \x01(\v2\x17.strake.wire.ConfigPageR\x04page\"?\n" +
+	"\bOtherKey\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12!\n" +
+	"\fretired_nsec\x18\x02 \x01(\x12R\vretiredNsec\"\x94\x01\n" +
 	"\n" +
 	"ConfigPage\x12\x1b\n" +
 	"\tmgs_start\x18\x01 \x01(\x06R\bmgsStart\x12\x18\n" +
@@ -15906,7 +15983,7 @@ func file_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 161)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 162)
 var file_wire_proto_goTypes = []any{
 	(ConnectReply_Verdict)(0),    // 0: strake.wire.ConnectReply.Verdict
 	(MirrorRequest_Verb)(0),      // 1: strake.wire.MirrorRequest.Verb
@@ -15967,111 +16044,112 @@ var file_wire_proto_goTypes = []any{
 	(*Param)(nil),                // 56: strake.wire.Param
 	(*Pool)(nil),                 // 57: strake.wire.Pool
 	(*Config)(nil),               // 58: strake.wire.Config
-	(*ConfigPage)(nil),           // 59: strake.wire.ConfigPage
-	(*ReportRequest)(nil),        // 60: strake.wire.ReportRequest
-	(*TellRequest)(nil),          // 61: strake.wire.TellRequest
-	(*TellReply)(nil),            // 62: strake.wire.TellReply
-	(*GatherRequest)(nil),        // 63: strake.wire.GatherRequest
-	(*Told)(nil),                 // 64: strake.wire.Told
-	(*GatherReply)(nil),          // 65: strake.wire.GatherReply
-	(*AskRequest)(nil),           // 66: strake.wire.AskRequest
-	(*AskReply)(nil),             // 67: strake.wire.AskReply
-	(*QuotaAsk)(nil),             // 68: strake.wire.QuotaAsk
-	(*QuotaAskReply)(nil),        // 69: strake.wire.QuotaAskReply
-	(*QuotaSlaveRequest)(nil),    // 70: strake.wire.QuotaSlaveRequest
-	(*QuotaID)(nil),              // 71: strake.wire.QuotaID
-	(*QuotaShare)(nil),           // 72: strake.wire.QuotaShare
-	(*QuotaSlaveReply)(nil),      // 73: strake.wire.QuotaSlaveReply
-	(*QuotaRecall)(nil),          // 74: strake.wire.QuotaRecall
-	(*QuotaLimits)(nil),          // 75: strake.wire.QuotaLimits
-	(*QuotactlRequest)(nil),      // 76: strake.wire.QuotactlRequest
-	(*QuotactlReply)(nil),        // 77: strake.wire.QuotactlReply
-	(*QuotaReport)(nil),          // 78: strake.wire.QuotaReport
-	(*QuotaTarget)(nil),          // 79: strake.wire.QuotaTarget
-	(*LookupRequest)(nil),        // 80: strake.wire.LookupRequest
-	(*Data)(nil),                 // 81: strake.wire.Data
-	(*EntryReply)(nil),           // 82: strake.wire.EntryReply
-	(*GetattrRequest)(nil),       // 83: strake.wire.GetattrRequest
-	(*OpenRequest)(nil),          // 84: strake.wire.OpenRequest
-	(*OpenAheadRequest)(nil),     // 85: strake.wire.OpenAheadRequest
-	(*AheadFile)(nil),            // 86: strake.wire.AheadFile
-	(*OpenAheadReply)(nil),       // 87: strake.wire.OpenAheadReply
-	(*CreateRequest)(nil),        // 88: strake.wire.CreateRequest
-	(*LinkRequest)(nil),          // 89: strake.wire.LinkRequest
-	(*UnlinkRequest)(nil),        // 90: strake.wire.UnlinkRequest
-	(*Remover)(nil),              // 91: strake.wire.Remover
-	(*UnlinkReply)(nil),          // 92: strake.wire.UnlinkReply
-	(*RenameRequest)(nil),        // 93: strake.wire.RenameRequest
-	(*RenameReply)(nil),          // 94: strake.wire.RenameReply
-	(*SetattrRequest)(nil),       // 95: strake.wire.SetattrRequest
-	(*ReaddirRequest)(nil),       // 96: strake.wire.ReaddirRequest
-	(*ReaddirReply)(nil),         // 97: strake.wire.ReaddirReply
-	(*Dirent)(nil),               // 98: strake.wire.Dirent
-	(*XattrRequest)(nil),         // 99: strake.wire.XattrRequest
-	(*XattrReply)(nil),           // 100: strake.wire.XattrReply
-	(*ReadDataRequest)(nil),      // 101: strake.wire.ReadDataRequest
-	(*ReadDataReply)(nil),        // 102: strake.wire.ReadDataReply
-	(*DataExtent)(nil),           // 103: strake.wire.DataExtent
-	(*SizeReport)(nil),           // 104: strake.wire.SizeReport
-	(*CloseRequest)(nil),         // 105: strake.wire.CloseRequest
-	(*ReportSizesRequest)(nil),   // 106: strake.wire.ReportSizesRequest
-	(*ReportReply)(nil),          // 107: strake.wire.ReportReply
-	(*ReopenRequest)(nil),        // 108: strake.wire.ReopenRequest
-	(*Reopen)(nil),               // 109: strake.wire.Reopen
-	(*ChangelogRequest)(nil),     // 110: strake.wire.ChangelogRequest
-	(*ChangelogReply)(nil),       // 111: strake.wire.ChangelogReply
-	(*ReopenReply)(nil),          // 112: strake.wire.ReopenReply
-	(*SyncRequest)(nil),          // 113: strake.wire.SyncRequest
-	(*SeqReply)(nil),             // 114: strake.wire.SeqReply
-	(*PathRequest)(nil),          // 115: strake.wire.PathRequest
-	(*PathReply)(nil),            // 116: strake.wire.PathReply
-	(*LayoutRequest)(nil),        // 117: strake.wire.LayoutRequest
-	(*LayoutIntentRequest)(nil),  // 118: strake.wire.LayoutIntentRequest
-	(*LayoutEditRequest)(nil),    // 119: strake.wire.LayoutEditRequest
-	(*SwapLayoutsRequest)(nil),   // 120: strake.wire.SwapLayoutsRequest
-	(*ParentsReply)(nil),         // 121: strake.wire.ParentsReply
-	(*PermitRequest)(nil),        // 122: strake.wire.PermitRequest
-	(*PermitReply)(nil),          // 123: strake.wire.PermitReply
-	(*FailCopyRequest)(nil),      // 124: strake.wire.FailCopyRequest
-	(*FailCopyReply)(nil),        // 125: strake.wire.FailCopyReply
-	(*MirrorRequest)(nil),        // 126: strake.wire.MirrorRequest
-	(*MirrorReply)(nil),          // 127: strake.wire.MirrorReply
-	(*MirrorDifference)(nil),     // 128: strake.wire.MirrorDifference
-	(*Object)(nil),               // 129: strake.wire.Object
-	(*ReadRequest)(nil),          // 130: strake.wire.ReadRequest
-	(*ReadReply)(nil),            // 131: strake.wire.ReadReply
-	(*WriteRequest)(nil),         // 132: strake.wire.WriteRequest
-	(*ObjectReply)(nil),          // 133: strake.wire.ObjectReply
-	(*PunchRequest)(nil),         // 134: strake.wire.PunchRequest
-	(*FallocateRequest)(nil),     // 135: strake.wire.FallocateRequest
-	(*SeekRequest)(nil),          // 136: strake.wire.SeekRequest
-	(*GlimpseRequest)(nil),       // 137: strake.wire.GlimpseRequest
-	(*AdviseRequest)(nil),        // 138: strake.wire.AdviseRequest
-	(*ObjectSyncRequest)(nil),    // 139: strake.wire.ObjectSyncRequest
-	(*ObjectSetattrRequest)(nil), // 140: strake.wire.ObjectSetattrRequest
-	(*PrecreateRequest)(nil),     // 141: strake.wire.PrecreateRequest
-	(*PrecreateReply)(nil),       // 142: strake.wire.PrecreateReply
-	(*ListedObject)(nil),         // 143: strake.wire.ListedObject
-	(*Placement)(nil),            // 144: strake.wire.Placement
-	(*DestroyRequest)(nil),       // 145: strake.wire.DestroyRequest
-	(*HealRequest)(nil),          // 146: strake.wire.HealRequest
-	(*FetchSource)(nil),          // 147: strake.wire.FetchSource
-	(*HealReply)(nil),            // 148: strake.wire.HealReply
-	(*FenceRefusal)(nil),         // 149: strake.wire.FenceRefusal
-	(*TrashRequest)(nil),         // 150: strake.wire.TrashRequest
-	(*TrashReply)(nil),           // 151: strake.wire.TrashReply
-	(*ReclaimRequest)(nil),       // 152: strake.wire.ReclaimRequest
-	(*DelegateRequest)(nil),      // 153: strake.wire.DelegateRequest
-	(*QuotaOwner)(nil),           // 154: strake.wire.QuotaOwner
-	(*DelegateReply)(nil),        // 155: strake.wire.DelegateReply
-	(*BatchRequest)(nil),         // 156: strake.wire.BatchRequest
-	(*Change)(nil),               // 157: strake.wire.Change
-	(*BatchReply)(nil),           // 158: strake.wire.BatchReply
-	(*RecallRequest)(nil),        // 159: strake.wire.RecallRequest
-	(*RecallReply)(nil),          // 160: strake.wire.RecallReply
-	(*TruncateNotice)(nil),       // 161: strake.wire.TruncateNotice
-	(*TruncateNoticeReply)(nil),  // 162: strake.wire.TruncateNoticeReply
-	(*ParentsReply_Link)(nil),    // 163: strake.wire.ParentsReply.Link
+	(*OtherKey)(nil),             // 59: strake.wire.OtherKey
+	(*ConfigPage)(nil),           // 60: strake.wire.ConfigPage
+	(*ReportRequest)(nil),        // 61: strake.wire.ReportRequest
+	(*TellRequest)(nil),          // 62: strake.wire.TellRequest
+	(*TellReply)(nil),            // 63: strake.wire.TellReply
+	(*GatherRequest)(nil),        // 64: strake.wire.GatherRequest
+	(*Told)(nil),                 // 65: strake.wire.Told
+	(*GatherReply)(nil),          // 66: strake.wire.GatherReply
+	(*AskRequest)(nil),           // 67: strake.wire.AskRequest
+	(*AskReply)(nil),             // 68: strake.wire.AskReply
+	(*QuotaAsk)(nil),             // 69: strake.wire.QuotaAsk
+	(*QuotaAskReply)(nil),        // 70: strake.wire.QuotaAskReply
+	(*QuotaSlaveRequest)(nil),    // 71: strake.wire.QuotaSlaveRequest
+	(*QuotaID)(nil),              // 72: strake.wire.QuotaID
+	(*QuotaShare)(nil),           // 73: strake.wire.QuotaShare
+	(*QuotaSlaveReply)(nil),      // 74: strake.wire.QuotaSlaveReply
+	(*QuotaRecall)(nil),          // 75: strake.wire.QuotaRecall
+	(*QuotaLimits)(nil),          // 76: strake.wire.QuotaLimits
+	(*QuotactlRequest)(nil),      // 77: strake.wire.QuotactlRequest
+	(*QuotactlReply)(nil),        // 78: strake.wire.QuotactlReply
+	(*QuotaReport)(nil),          // 79: strake.wire.QuotaReport
+	(*QuotaTarget)(nil),          // 80: strake.wire.QuotaTarget
+	(*LookupRequest)(nil),        // 81: strake.wire.LookupRequest
+	(*Data)(nil),                 // 82: strake.wire.Data
+	(*EntryReply)(nil),           // 83: strake.wire.EntryReply
+	(*GetattrRequest)(nil),       // 84: strake.wire.GetattrRequest
+	(*OpenRequest)(nil),          // 85: strake.wire.OpenRequest
+	(*OpenAheadRequest)(nil),     // 86: strake.wire.OpenAheadRequest
+	(*AheadFile)(nil),            // 87: strake.wire.AheadFile
+	(*OpenAheadReply)(nil),       // 88: strake.wire.OpenAheadReply
+	(*CreateRequest)(nil),        // 89: strake.wire.CreateRequest
+	(*LinkRequest)(nil),          // 90: strake.wire.LinkRequest
+	(*UnlinkRequest)(nil),        // 91: strake.wire.UnlinkRequest
+	(*Remover)(nil),              // 92: strake.wire.Remover
+	(*UnlinkReply)(nil),          // 93: strake.wire.UnlinkReply
+	(*RenameRequest)(nil),        // 94: strake.wire.RenameRequest
+	(*RenameReply)(nil),          // 95: strake.wire.RenameReply
+	(*SetattrRequest)(nil),       // 96: strake.wire.SetattrRequest
+	(*ReaddirRequest)(nil),       // 97: strake.wire.ReaddirRequest
+	(*ReaddirReply)(nil),         // 98: strake.wire.ReaddirReply
+	(*Dirent)(nil),               // 99: strake.wire.Dirent
+	(*XattrRequest)(nil),         // 100: strake.wire.XattrRequest
+	(*XattrReply)(nil),           // 101: strake.wire.XattrReply
+	(*ReadDataRequest)(nil),      // 102: strake.wire.ReadDataRequest
+	(*ReadDataReply)(nil),        // 103: strake.wire.ReadDataReply
+	(*DataExtent)(nil),           // 104: strake.wire.DataExtent
+	(*SizeReport)(nil),           // 105: strake.wire.SizeReport
+	(*CloseRequest)(nil),         // 106: strake.wire.CloseRequest
+	(*ReportSizesRequest)(nil),   // 107: strake.wire.ReportSizesRequest
+	(*ReportReply)(nil),          // 108: strake.wire.ReportReply
+	(*ReopenRequest)(nil),        // 109: strake.wire.ReopenRequest
+	(*Reopen)(nil),               // 110: strake.wire.Reopen
+	(*ChangelogRequest)(nil),     // 111: strake.wire.ChangelogRequest
+	(*ChangelogReply)(nil),       // 112: strake.wire.ChangelogReply
+	(*ReopenReply)(nil),          // 113: strake.wire.ReopenReply
+	(*SyncRequest)(nil),          // 114: strake.wire.SyncRequest
+	(*SeqReply)(nil),             // 115: strake.wire.SeqReply
+	(*PathRequest)(nil),          // 116: strake.wire.PathRequest
+	(*PathReply)(nil),            // 117: strake.wire.PathReply
+	(*LayoutRequest)(nil),        // 118: strake.wire.LayoutRequest
+	(*LayoutIntentRequest)(nil),  // 119: strake.wire.LayoutIntentRequest
+	(*LayoutEditRequest)(nil),    // 120: strake.wire.LayoutEditRequest
+	(*SwapLayoutsRequest)(nil),   // 121: strake.wire.SwapLayoutsRequest
+	(*ParentsReply)(nil),         // 122: strake.wire.ParentsReply
+	(*PermitRequest)(nil),        // 123: strake.wire.PermitRequest
+	(*PermitReply)(nil),          // 124: strake.wire.PermitReply
+	(*FailCopyRequest)(nil),      // 125: strake.wire.FailCopyRequest
+	(*FailCopyReply)(nil),        // 126: strake.wire.FailCopyReply
+	(*MirrorRequest)(nil),        // 127: strake.wire.MirrorRequest
+	(*MirrorReply)(nil),          // 128: strake.wire.MirrorReply
+	(*MirrorDifference)(nil),     // 129: strake.wire.MirrorDifference
+	(*Object)(nil),               // 130: strake.wire.Object
+	(*ReadRequest)(nil),          // 131: strake.wire.ReadRequest
+	(*ReadReply)(nil),            // 132: strake.wire.ReadReply
+	(*WriteRequest)(nil),         // 133: strake.wire.WriteRequest
+	(*ObjectReply)(nil),          // 134: strake.wire.ObjectReply
+	(*PunchRequest)(nil),         // 135: strake.wire.PunchRequest
+	(*FallocateRequest)(nil),     // 136: strake.wire.FallocateRequest
+	(*SeekRequest)(nil),          // 137: strake.wire.SeekRequest
+	(*GlimpseRequest)(nil),       // 138: strake.wire.GlimpseRequest
+	(*AdviseRequest)(nil),        // 139: strake.wire.AdviseRequest
+	(*ObjectSyncRequest)(nil),    // 140: strake.wire.ObjectSyncRequest
+	(*ObjectSetattrRequest)(nil), // 141: strake.wire.ObjectSetattrRequest
+	(*PrecreateRequest)(nil),     // 142: strake.wire.PrecreateRequest
+	(*PrecreateReply)(nil),       // 143: strake.wire.PrecreateReply
+	(*ListedObject)(nil),         // 144: strake.wire.ListedObject
+	(*Placement)(nil),            // 145: strake.wire.Placement
+	(*DestroyRequest)(nil),       // 146: strake.wire.DestroyRequest
+	(*HealRequest)(nil),          // 147: strake.wire.HealRequest
+	(*FetchSource)(nil),          // 148: strake.wire.FetchSource
+	(*HealReply)(nil),            // 149: strake.wire.HealReply
+	(*FenceRefusal)(nil),         // 150: strake.wire.FenceRefusal
+	(*TrashRequest)(nil),         // 151: strake.wire.TrashRequest
+	(*TrashReply)(nil),           // 152: strake.wire.TrashReply
+	(*ReclaimRequest)(nil),       // 153: strake.wire.ReclaimRequest
+	(*DelegateRequest)(nil),      // 154: strake.wire.DelegateRequest
+	(*QuotaOwner)(nil),           // 155: strake.wire.QuotaOwner
+	(*DelegateReply)(nil),        // 156: strake.wire.DelegateReply
+	(*BatchRequest)(nil),         // 157: strake.wire.BatchRequest
+	(*Change)(nil),               // 158: strake.wire.Change
+	(*BatchReply)(nil),           // 159: strake.wire.BatchReply
+	(*RecallRequest)(nil),        // 160: strake.wire.RecallRequest
+	(*RecallReply)(nil),          // 161: strake.wire.RecallReply
+	(*TruncateNotice)(nil),       // 162: strake.wire.TruncateNotice
+	(*TruncateNoticeReply)(nil),  // 163: strake.wire.TruncateNoticeReply
+	(*ParentsReply_Link)(nil),    // 164: strake.wire.ParentsReply.Link
 }
 var file_wire_proto_depIdxs = []int32{
 	9,   // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
@@ -16082,12 +16160,12 @@ var file_wire_proto_depIdxs = []int32{
 	8,   // 5: strake.wire.ProveRequest.mdt:type_name -> strake.wire.Position
 	8,   // 6: strake.wire.ProveRequest.ost:type_name -> strake.wire.Position
 	11,  // 7: strake.wire.ProveRequest.outdated:type_name -> strake.wire.OutdatedObject
-	129, // 8: strake.wire.OutdatedObject.object:type_name -> strake.wire.Object
+	130, // 8: strake.wire.OutdatedObject.object:type_name -> strake.wire.Object
 	8,   // 9: strake.wire.ProveReply.ost:type_name -> strake.wire.Position
 	0,   // 10: strake.wire.ConnectReply.verdict:type_name -> strake.wire.ConnectReply.Verdict
 	8,   // 11: strake.wire.ConnectReply.challenge:type_name -> strake.wire.Position
 	17,  // 12: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
-	129, // 13: strake.wire.Problem.object:type_name -> strake.wire.Object
+	130, // 13: strake.wire.Problem.object:type_name -> strake.wire.Object
 	19,  // 14: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
 	23,  // 15: strake.wire.StatfsRequest.polls:type_name -> strake.wire.OstPoll
 	10,  // 16: strake.wire.OstPoll.prove:type_name -> strake.wire.ProveRequest
@@ -16108,108 +16186,109 @@ var file_wire_proto_depIdxs = []int32{
 	50,  // 31: strake.wire.Config.targets:type_name -> strake.wire.Target
 	56,  // 32: strake.wire.Config.params:type_name -> strake.wire.Param
 	57,  // 33: strake.wire.Config.pools:type_name -> strake.wire.Pool
-	59,  // 34: strake.wire.Config.page:type_name -> strake.wire.ConfigPage
-	50,  // 35: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
-	64,  // 36: strake.wire.GatherReply.told:type_name -> strake.wire.Told
-	72,  // 37: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
-	71,  // 38: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
-	71,  // 39: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
-	71,  // 40: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
-	72,  // 41: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
-	71,  // 42: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
-	5,   // 43: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
-	75,  // 44: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
-	78,  // 45: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
-	75,  // 46: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
-	79,  // 47: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
-	5,   // 48: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
-	33,  // 49: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
-	6,   // 50: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
-	6,   // 51: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
-	81,  // 52: strake.wire.EntryReply.data:type_name -> strake.wire.Data
-	34,  // 53: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
-	5,   // 54: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
-	33,  // 55: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
-	5,   // 56: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
-	33,  // 57: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
-	5,   // 58: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
-	86,  // 59: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
-	5,   // 60: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
-	33,  // 61: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
-	5,   // 62: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
-	5,   // 63: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
-	91,  // 64: strake.wire.UnlinkRequest.remover:type_name -> strake.wire.Remover
-	6,   // 65: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
-	6,   // 66: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
-	5,   // 67: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
-	91,  // 68: strake.wire.RenameRequest.remover:type_name -> strake.wire.Remover
-	6,   // 69: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
-	6,   // 70: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
-	6,   // 71: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
-	6,   // 72: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
-	5,   // 73: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
-	6,   // 74: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
-	33,  // 75: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
-	5,   // 76: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
-	33,  // 77: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
-	33,  // 78: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
-	34,  // 79: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
-	6,   // 80: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
-	34,  // 81: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
-	5,   // 82: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
-	33,  // 83: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
-	6,   // 84: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
-	34,  // 85: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
-	5,   // 86: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
-	81,  // 87: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
-	103, // 88: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
-	104, // 89: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
-	104, // 90: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
-	81,  // 91: strake.wire.ReportReply.data:type_name -> strake.wire.Data
-	109, // 92: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
-	5,   // 93: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
-	5,   // 94: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
-	5,   // 95: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
-	33,  // 96: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
-	5,   // 97: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
-	33,  // 98: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
-	5,   // 99: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
-	33,  // 100: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
-	5,   // 101: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
-	33,  // 102: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	163, // 103: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	5,   // 104: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
-	1,   // 105: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
-	128, // 106: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
-	129, // 107: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	129, // 108: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	129, // 109: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	129, // 110: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	129, // 111: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	129, // 112: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	129, // 113: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	129, // 114: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	129, // 115: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	143, // 116: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
-	129, // 117: strake.wire.ListedObject.object:type_name -> strake.wire.Object
-	144, // 118: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
-	2,   // 119: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
-	129, // 120: strake.wire.HealRequest.object:type_name -> strake.wire.Object
-	144, // 121: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
-	147, // 122: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
-	129, // 123: strake.wire.FetchSource.object:type_name -> strake.wire.Object
-	149, // 124: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	129, // 125: strake.wire.HealReply.offer:type_name -> strake.wire.Object
-	5,   // 126: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	154, // 127: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	5,   // 128: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	157, // 129: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	6,   // 130: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	131, // [131:131] is the sub-list for method output_type
-	131, // [131:131] is the sub-list for method input_type
-	131, // [131:131] is the sub-list for extension type_name
-	131, // [131:131] is the sub-list for extension extendee
-	0,   // [0:131] is the sub-list for field type_name
+	59,  // 34: strake.wire.Config.other_keys:type_name -> strake.wire.OtherKey
+	60,  // 35: strake.wire.Config.page:type_name -> strake.wire.ConfigPage
+	50,  // 36: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
+	65,  // 37: strake.wire.GatherReply.told:type_name -> strake.wire.Told
+	73,  // 38: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
+	72,  // 39: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
+	72,  // 40: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
+	72,  // 41: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
+	73,  // 42: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
+	72,  // 43: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
+	5,   // 44: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
+	76,  // 45: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
+	79,  // 46: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
+	76,  // 47: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
+	80,  // 48: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
+	5,   // 49: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
+	33,  // 50: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
+	6,   // 51: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
+	6,   // 52: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
+	82,  // 53: strake.wire.EntryReply.data:type_name -> strake.wire.Data
+	34,  // 54: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
+	5,   // 55: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
+	33,  // 56: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
+	5,   // 57: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
+	33,  // 58: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
+	5,   // 59: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
+	87,  // 60: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
+	5,   // 61: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
+	33,  // 62: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
+	5,   // 63: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
+	5,   // 64: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
+	92,  // 65: strake.wire.UnlinkRequest.remover:type_name -> strake.wire.Remover
+	6,   // 66: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
+	6,   // 67: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
+	5,   // 68: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
+	92,  // 69: strake.wire.RenameRequest.remover:type_name -> strake.wire.Remover
+	6,   // 70: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
+	6,   // 71: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
+	6,   // 72: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
+	6,   // 73: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
+	5,   // 74: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
+	6,   // 75: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
+	33,  // 76: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
+	5,   // 77: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
+	33,  // 78: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
+	33,  // 79: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
+	34,  // 80: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
+	6,   // 81: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
+	34,  // 82: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
+	5,   // 83: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
+	33,  // 84: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
+	6,   // 85: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
+	34,  // 86: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
+	5,   // 87: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
+	82,  // 88: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
+	104, // 89: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
+	105, // 90: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
+	105, // 91: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
+	82,  // 92: strake.wire.ReportReply.data:type_name -> strake.wire.Data
+	110, // 93: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
+	5,   // 94: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
+	5,   // 95: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
+	5,   // 96: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
+	33,  // 97: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
+	5,   // 98: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
+	33,  // 99: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
+	5,   // 100: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
+	33,  // 101: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
+	5,   // 102: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
+	33,  // 103: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
+	164, // 104: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	5,   // 105: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
+	1,   // 106: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
+	129, // 107: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
+	130, // 108: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	130, // 109: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	130, // 110: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	130, // 111: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	130, // 112: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	130, // 113: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	130, // 114: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	130, // 115: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	130, // 116: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	144, // 117: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
+	130, // 118: strake.wire.ListedObject.object:type_name -> strake.wire.Object
+	145, // 119: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
+	2,   // 120: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
+	130, // 121: strake.wire.HealRequest.object:type_name -> strake.wire.Object
+	145, // 122: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
+	148, // 123: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
+	130, // 124: strake.wire.FetchSource.object:type_name -> strake.wire.Object
+	150, // 125: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	130, // 126: strake.wire.HealReply.offer:type_name -> strake.wire.Object
+	5,   // 127: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	155, // 128: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	5,   // 129: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	158, // 130: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	6,   // 131: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	132, // [132:132] is the sub-list for method output_type
+	132, // [132:132] is the sub-list for method input_type
+	132, // [132:132] is the sub-list for extension type_name
+	132, // [132:132] is the sub-list for extension extendee
+	0,   // [0:132] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -16223,7 +16302,7 @@ func file_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   161,
+			NumMessages:   162,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

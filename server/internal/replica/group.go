@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -76,6 +77,7 @@ type Options struct {
 	absoluteDir string // Device.Dir, for other hosts to show
 	hostname    string
 	instance    uint32
+	keyStage    *atomic.Uint32
 
 	// A simulation replaces these.
 	tick         time.Duration
@@ -136,6 +138,7 @@ func Open(o Options) (*Group, error) {
 	o.format = cmp.Or(o.format, Format)
 	o.absoluteDir = disks.Absolute(o.Device.Dir)
 	o.hostname, _ = os.Hostname() // Without it, the replica is found by its node name.
+	o.keyStage = new(atomic.Uint32)
 	o.instance = rand.Uint32() | 1
 	if o.now == nil {
 		o.now = bootClock
@@ -288,7 +291,18 @@ func (g *Group) Replicated() bool { return g.identity().ID != 0 }
 // Name is this replica's.
 func (g *Group) Name() string { return g.identity().Name }
 
-// Secret is that of the Foundation, nil for an MDS alone.
+// SetSecret replaces Secret, durably, and then reports a stage as membership.Replica.KeyStage.
+func (g *Group) SetSecret(secret []byte, stage uint32) error {
+	if !bytes.Equal(secret, g.Secret()) {
+		if err := g.setIdentity(func(id *identity) { id.Secret = secret }); err != nil {
+			return err
+		}
+	}
+	g.o.keyStage.Store(stage)
+	return nil
+}
+
+// Secret is that of the Foundation or of SetSecret, nil for an MDS alone.
 func (g *Group) Secret() []byte { return g.identity().Secret }
 
 func (g *Group) members() []member {

@@ -35,6 +35,7 @@ type report struct {
 	Dir      string               `json:"dir,omitempty"`
 	Hostname string               `json:"hostname,omitempty"`
 	Instance uint32               `json:"instance,omitempty"`
+	KeyStage uint32               `json:"key_stage,omitempty"`
 	Flush    time.Duration        `json:"flush_ns,omitempty"`
 	Rejoined string               `json:"rejoined,omitempty"`
 	// Absences are those that it has been told of. A copy with the leader's address cannot tell the leader.
@@ -56,7 +57,7 @@ func (n *node) reportLocked(id memberID) report {
 	}
 	r := n.own
 	r.Format, r.Dir, r.Hostname = n.o.format, n.o.absoluteDir, n.o.hostname
-	r.Instance = n.o.instance
+	r.Instance, r.KeyStage = n.o.instance, n.o.keyStage.Load()
 	r.Position, r.ClockNs = n.log.Position(), n.clockLocked(id)
 	r.Disk, r.Flush = n.diskLocked()
 	if n.o.now()-n.started < rejoinedTicks*n.o.tick {
@@ -113,7 +114,7 @@ func (n *node) replicasLocked() (all []membership.Replica) {
 			r := n.reportLocked(m.ID)
 			out.Rebuild, out.CopiedBytes, out.CopyBytes, out.Full = r.Rebuild, r.CopiedBytes, r.CopyBytes, r.Full
 			out.Disk, out.FlushMs = r.Disk, r.Flush.Milliseconds()
-			out.Instance = r.Instance
+			out.Instance, out.KeyStage = r.Instance, r.KeyStage
 			out.Dir, out.Hostname, out.Rejoined = r.Dir, r.Hostname, r.Rejoined
 			if r.Applied == 0 && r.Rebuild == "" { // Tables that were just opened, as after the lead, have yet to find their place in the log.
 				out.Lag -= min(out.Lag, r.Committed)

@@ -132,6 +132,10 @@ func (t Trail) Order(q *auth.Order, nodes []auth.Node) {
 		}
 	case auth.VerbRevokeToken:
 		t.Note("token "+q.Name, "was revoked")
+	case auth.VerbRotate:
+		t.Note("the keys", "are being replaced")
+	case auth.VerbRetire:
+		t.Note("the old keys", "were retired")
 	case auth.VerbRelease:
 		t.Note(q.Name, "was released to another node")
 	}

@@ -1,0 +1,56 @@
+package auth
+
+import (
+	"crypto/x509"
+	"errors"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+func TestWhichGenerationsAreAdmitted(t *testing.T) {
+	first := newSigner()
+	second, forged := must(first.Next(time.Now())), must(first.Next(time.Now()))
+	third := must(second.Settled().Next(time.Now()))
+	peers := []*Signer{first, second, forged, third}
+	for name, c := range map[string]struct {
+		own  *Signer
+		want [4]bool
+	}{
+		"before":  {first, [4]bool{true, true, true, false}},
+		"during":  {second, [4]bool{true, true, false, true}},
+		"retired": {second.Settled(), [4]bool{false, true, false, true}},
+	} {
+		g := guardOf(first, 5, rpc.RoleOSS, 0)
+		g.Learn(&wirepb.Config{Authorities: c.own.Authorities()})
+		g.Learn(&wirepb.Config{}) // A late configuration takes nothing back.
+		for i, s := range peers {
+			peer := guardOf(s, 6, rpc.RoleClient, 0).Credential()
+			if _, err := g.trusted().verify(chainOf(peer)); (err == nil) != c.want[i] || peer.Pin() != first.Pin() {
+				t.Errorf("%s, peer %d: %v", name, i, err)
+			}
+		}
+	}
+}
+
+func chainOf(c *Credential) []*x509.Certificate { return []*x509.Certificate{c.tls.Leaf, c.authority} }
+
+func TestRetirementCutsOpenConnections(t *testing.T) {
+	first := newSigner()
+	second := must(first.Next(time.Now()))
+	g, old := guardOf(second, HomeID, rpc.RoleAny, 0), guardOf(first, 6, rpc.RoleClient, 0).Credential()
+	here, there := net.Pipe()
+	must(0, g.enter(here, &old.Certificate))
+	g.Learn(&wirepb.Config{Authorities: second.Settled().Authorities()})
+	_ = there.SetDeadline(time.Now()) // It fails once the other end is closed.
+	if _, err := there.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("the connection is open: %v", err)
+	}
+	if g.enter(here, &old.Certificate) == nil {
+		t.Error("a handshake that has begun before gets through")
+	}
+}

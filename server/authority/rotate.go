@@ -1,0 +1,130 @@
+package authority
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/fs/permit"
+	"github.com/strakefs/strake/fs/status"
+)
+
+const (
+	keyFormerKeys = Prefix + "c"
+	// formerKeysMax bounds the former keys of capabilities. A mount that is older than all of them loses its open files in a recovery.
+	formerKeysMax = 32
+	// nodeKeysMax bounds the public keys that are recorded of a node. Processes that share a credential renew it each by itself.
+	nodeKeysMax = 8
+)
+
+// Keys is what the other servers and the clients must know of rotations.
+type Keys struct {
+	// Authorities is that of auth.Signer.
+	Authorities []byte
+	Permits     permit.Keys
+}
+
+// Keys returns nil before the first rotation. What it returns may not be on disk yet.
+func (a *Authority) Keys() *Keys {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	s := a.signer.Load()
+	if s.Stage() == 0 {
+		return nil
+	}
+	k := &Keys{s.Authorities(), permit.Keys{Signing: s.Derive("strake capabilities"), Others: slices.Clone(a.formerKeys)}}
+	// The new key signs only from the retirement on, when every OST knows it.
+	if others := k.Permits.Others; s.Stage().Rotating() && len(others) > 0 {
+		last := &others[len(others)-1]
+		k.Permits.Signing, last.Key = last.Key, k.Permits.Signing
+	}
+	return k
+}
+
+// Stage says how far the rotations are.
+func (a *Authority) Stage() auth.Stage { return a.signer.Load().Stage() }
+
+// Rotate makes the next generation, which signs all certificates from now on. signing is the key of capabilities that is in use. It
+// waits for the disk. The caller tells the other nodes.
+func (a *Authority) Rotate(ctx context.Context, signing permit.Key) error {
+	return a.change(ctx, func(now time.Time) (edits, error) {
+		if a.Stage().Rotating() {
+			return nil, status.Errorf(status.Invalid, "the keys are being replaced already: see strake key status, and finish with strake key retire")
+		}
+		next, err := a.signer.Load().Next(now)
+		if err != nil {
+			return nil, err
+		}
+		former := append(slices.Clone(a.formerKeys), permit.OtherKey{Key: signing})
+		return edits{keySigner: next.Bytes(), keyFormerKeys: encode(former[max(len(former)-formerKeysMax, 0):])}, nil
+	})
+}
+
+// Retire ends the trust in the generation before, at a time of the clock by which capabilities age. It waits for the disk. The caller
+// tells the other nodes.
+func (a *Authority) Retire(ctx context.Context, nowNsec int64) error {
+	return a.change(ctx, func(time.Time) (edits, error) {
+		if !a.Stage().Rotating() {
+			return nil, nil
+		}
+		former := slices.Clone(a.formerKeys)
+		if len(former) > 0 {
+			former[len(former)-1].RetiredNsec = nowNsec
+		}
+		return edits{keySigner: a.signer.Load().Settled().Bytes(), keyFormerKeys: encode(former)}, nil
+	})
+}
+
+// KeyStatus names, in order, the nodes whose newest certificate is of an earlier generation, unless that is revoked or has expired.
+func (a *Authority) KeyStatus() *auth.KeyStatus {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	s, now := a.signer.Load(), a.o.Now()
+	k := &auth.KeyStatus{Generation: s.Stage().Generation(), Authority: s.Fingerprint().String(), Rotating: s.Stage().Rotating(), Nodes: []string{}}
+	for _, n := range a.nodes {
+		if n.Generation < k.Generation && !n.Revoked && now.Before(n.Expires) {
+			k.Nodes = append(k.Nodes, n.Name)
+		}
+	}
+	slices.Sort(k.Nodes)
+	return k
+}
+
+// credibleLocked returns what a petitioner is known to be, or nil. A certificate of an earlier generation says nothing, since
+// whoever has a backup can sign one. Its holder is known by its own key, which no backup has.
+func (a *Authority) credibleLocked(p *auth.Petition, shown *auth.Certificate) *auth.Certificate {
+	s := a.signer.Load()
+	// A generation is ahead of the authority after a restore.
+	if shown != nil && (s.Stage() == 0 || shown.Authority == s.Fingerprint() || shown.Generation > s.Stage().Generation()) {
+		return shown
+	}
+	if p.Proven == nil || a.nodes[p.Proven.ID] == nil {
+		return nil
+	}
+	n := a.nodes[p.Proven.ID]
+	lostReply := bytes.Equal(p.Key, n.Key)
+	if bytes.Equal(p.Proven.Key, n.Key) || n.knows(p.Proven.Key) && (s.Stage().Rotating() || lostReply) {
+		return &auth.Certificate{Identity: n.identity(), Issued: n.Issued, Expires: n.Expires}
+	}
+	return nil
+}
+
+func (n *node) knows(key []byte) bool {
+	return bytes.Equal(key, n.Key) || slices.ContainsFunc(n.OlderKeys, func(older []byte) bool { return bytes.Equal(key, older) })
+}
+
+// certified makes a key the node's newest.
+func (n *node) certified(key []byte, generation uint32) {
+	if !bytes.Equal(key, n.Key) {
+		n.remember(n.Key)
+	}
+	n.Key, n.Generation = key, generation
+}
+
+func (n *node) remember(key []byte) {
+	if len(key) > 0 {
+		n.OlderKeys = slices.Concat(n.OlderKeys[max(len(n.OlderKeys)-nodeKeysMax+1, 0):], [][]byte{key})
+	}
+}

@@ -1,0 +1,62 @@
+package authority
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/fs/permit"
+)
+
+// renewal is the petition of one that has a key, and claims to be a node.
+func renewal(c *auth.Certificate, key []byte) *auth.Petition {
+	p := petition(nil, "")
+	p.Proven = &auth.Proven{ID: c.ID, Key: key}
+	return p
+}
+
+func TestOnlyItsOwnKeyTakesANodeThroughARotation(t *testing.T) {
+	o := newOffice(t)
+	secret := o.token(auth.Order{})
+	first, off, forged := petition(secret, "on"), petition(secret, "off"), petition(nil, "").Key
+	on, away := must(o.grant(first, nil)), must(o.grant(off, nil))
+	must(0, o.Rotate(t.Context(), permit.Key{1}))
+	o.crash()
+	o.refused(petition(secret, ""), nil, "token has expired")
+	o.refused(renewal(on, forged), on, "not on record")
+	var last *auth.Petition
+	for range 2 { // Two processes share the credential.
+		last = renewal(on, first.Key)
+		must(o.grant(last, on))
+	}
+	if k := o.KeyStatus(); !k.Rotating || !slices.Equal(k.Nodes, []string{"off"}) {
+		t.Errorf("%+v", k)
+	}
+
+	must(0, o.Retire(t.Context(), 5))
+	o.crash()
+	o.refused(renewal(away, forged), nil, "not on record")
+	o.refused(renewal(on, first.Key), nil, "not on record")
+	if c := must(o.grant(last, nil)); c.ID != on.ID {
+		t.Errorf("after a lost reply: %+v", c)
+	}
+	if c := must(o.grant(renewal(away, off.Key), nil)); c.ID != away.ID {
+		t.Errorf("after being off: %+v", c)
+	}
+	must(o.Revoke(t.Context(), "on"))
+	o.refused(renewal(on, last.Key), nil, "revoked")
+}
+
+func TestANewKeyOfCapabilitiesIsKnownBeforeItSigns(t *testing.T) {
+	o, old := newOffice(t), permit.Key{1}
+	must(0, o.Rotate(t.Context(), old))
+	during := o.Keys().Permits
+	must(0, o.Retire(t.Context(), 5))
+	after := o.Keys().Permits
+	if during.Signing != old || !slices.Equal(during.Others, []permit.OtherKey{{Key: after.Signing}}) {
+		t.Errorf("during the rotation: %v", during)
+	}
+	if after.Signing == old || !slices.Equal(after.Others, []permit.OtherKey{{Key: old, RetiredNsec: 5}}) {
+		t.Errorf("afterwards: %v", after)
+	}
+}

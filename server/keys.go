@@ -1,0 +1,162 @@
+package server
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/phrase"
+	"github.com/strakefs/strake/server/authority"
+)
+
+// This file replaces the file system's keys: it carries out strake key, and has the replicas follow.
+
+// formatRotation is the first on-disk format whose authority can have generations.
+const formatRotation = 5
+
+// obeyAboutKeys takes one order at a time, so that what is announced is on disk.
+func (m *mds) obeyAboutKeys(ctx context.Context, q *auth.Order) (out auth.Outcome, err error) {
+	if m.n.trust.guard == nil {
+		return out, status.Errorf(status.Invalid, "with --insecure no keys protect the file system: turn TLS on first")
+	}
+	m.rotation.Lock()
+	defer m.rotation.Unlock()
+	switch q.Verb {
+	case auth.VerbRotate:
+		err = m.rotate()
+	case auth.VerbRetire:
+		out.Untold, err = m.retire(ctx, q.Force)
+	}
+	out.Keys = m.keyStatus()
+	return out, err
+}
+
+func (m *mds) keyStatus() *auth.KeyStatus {
+	k, group := m.authority.KeyStatus(), m.n.Replicas()
+	k.Replicas = []string{}
+	for i := range group.Replicas {
+		if r := &group.Replicas[i]; !m.alone() && k.Rotating && auth.Stage(r.KeyStage).Generation() < k.Generation {
+			k.Replicas = append(k.Replicas, r.Node)
+		}
+	}
+	return k
+}
+
+func (m *mds) rotate() error {
+	if m.groupFormat() < formatRotation {
+		return status.Errorf(status.Refused, "this needs every replica to be upgraded and up once: see lctl replica_status")
+	}
+	if old := m.mgs.Outdated(); len(old) > 0 {
+		return status.Errorf(status.Refused, "upgrade these first, since their version cannot follow: %s", phrase.Printable(nameFew(old)))
+	}
+	// The wait outlasts the command: what has been published must be announced.
+	if err := m.authority.Rotate(m.lifetime.ctx, *m.n.nodemaps.guard.Key()); err != nil {
+		return err
+	}
+	m.announceKeys()
+	return nil
+}
+
+// retire returns the targets whose servers have not confirmed. It may be repeated.
+func (m *mds) retire(ctx context.Context, force bool) (untold []string, err error) {
+	switch k := m.keyStatus(); {
+	case k.Generation == 0:
+		return nil, status.Errorf(status.Invalid, "there are no old keys: begin with strake key rotate")
+	case len(k.Replicas) > 0:
+		return nil, status.Errorf(status.Again, "these replicas are down or lack the new keys: %s. Start them, or see lctl replica_remove", nameFew(k.Replicas))
+	case k.Rotating && len(k.Nodes) > 0 && !force:
+		return nil, status.Errorf(status.Again, "these nodes lack a new certificate: %s. Start or revoke them, or give --force if they are off", nameFew(k.Nodes))
+	}
+	if err := m.authority.Retire(m.lifetime.ctx, m.n.nodemaps.guard.NowNsec()); err != nil {
+		return nil, err
+	}
+	m.announceKeys()
+	limited, cancel := context.WithTimeout(ctx, announceTime)
+	defer cancel()
+	return m.mgs.AwaitServers(limited), nil
+}
+
+func nameFew(names []string) string {
+	const named = 8
+	if len(names) > named {
+		return strings.Join(names[:named], ", ") + " and " + phrase.Count(len(names)-named, "other", "others")
+	}
+	return strings.Join(names, ", ")
+}
+
+// announceKeys puts the authority's keys in force here, and has the MGS tell them. Precondition: they are on disk.
+func (m *mds) announceKeys() {
+	k := m.authority.Keys()
+	if k == nil {
+		return
+	}
+	m.n.takeSecret(m.authority.Secret())
+	m.mgs.SetKeys(k.Authorities, k.Permits)
+	rpc.Learn(m.n.net, m.mgs.Config())
+}
+
+// takeSecret has a process of home issue its credentials with a later secret, at once. Before becomeHome it does nothing.
+func (n *Node) takeSecret(secret []byte) {
+	t := &n.trust
+	t.secretMu.Lock()
+	defer t.secretMu.Unlock()
+	if t.secret == nil {
+		return
+	}
+	c, err := authority.IssueHome(secret, n.group().Name(), n.o.Config.CertLifetime)
+	if own := t.guard.Credential(); err == nil && c.Pin() == own.Pin() && c.Stage() > own.Stage() {
+		t.secret = secret
+		t.guard.SetCredential(c)
+	}
+}
+
+func (t *trust) homeSecret() []byte {
+	t.secretMu.Lock()
+	defer t.secretMu.Unlock()
+	return t.secret
+}
+
+// followKeys keeps a replica's credential and identity at the stage that the MGS tells, until ctx ends. The secret comes from the
+// replica's own tables, so one that was removed from the group never gets it.
+func (n *Node) followKeys(ctx context.Context) {
+	t, tick := &n.trust, time.NewTicker(time.Second)
+	defer tick.Stop()
+	for stored := auth.Stage(0); ctx.Err() == nil; {
+		if n.group().Replicated() && min(stored, t.guard.Credential().Stage()) < t.guard.Stage() {
+			stored = max(stored, n.storeSecret(ctx))
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// storeSecret returns the stage that the replica's identity has afterwards, or 0 if it cannot be written.
+func (n *Node) storeSecret(ctx context.Context) auth.Stage {
+	g := n.group()
+	if dev := g.Device(); dev != nil {
+		_, at := mdsSpecs()
+		secret, err := dev.Get(env.New(), at.registry, []byte(authority.SignerKey))
+		// The tables of a leader also show what is not committed.
+		if same, _ := g.AwaitApplied(ctx, dev.Last()); err == nil && same == dev {
+			n.takeSecret(secret)
+		}
+	}
+	secret := n.trust.homeSecret()
+	s, err := auth.ParseSigner(secret)
+	if err != nil || g.SetSecret(secret, uint32(s.Stage())) != nil {
+		return 0 // Health tells of a disk that fails, and strake key status of the replica.
+	}
+	return s.Stage()
+}
+
+// KeysRotating reports whether old keys wait to be retired. It is false unless HasMDT.
+func (n *Node) KeysRotating() bool {
+	a := n.trust.authority.Load()
+	return a != nil && a.Stage().Rotating()
+}

@@ -1,0 +1,178 @@
+package suite
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/server/authority"
+)
+
+// keyCommands are those of "Replacing the keys" in docs/security.md: rotate, status and retire.
+func keyCommands(t testing.TB) (commands [][]string) {
+	page, err := os.ReadFile(filepath.Join(moduleRoot(), "docs/security.md"))
+	must(t, err)
+	for _, line := range regexp.MustCompile(`(?m)^ {4}strake (key [^#\n]*)`).FindAllStringSubmatch(string(page), -1) {
+		commands = append(commands, strings.Fields(line[1]))
+	}
+	if len(commands) != 3 {
+		t.Fatalf("the page has the commands %q", commands)
+	}
+	return commands
+}
+
+// renewToken replaces the token that all nodes are started with.
+func (g *replicaGroup) renewToken() {
+	must(g.t, os.Remove(filepath.Join(g.base, "token")))
+	must(g.t, g.makeToken(g.leader().node))
+}
+
+// replaceKeys is a fault of the torture. In one case of two the lead moves after each command.
+func (r *machineRoom) replaceKeys(h *roomHost) roomFault {
+	moves := r.rnd.IntN(2) == 0
+	for _, command := range keyCommands(r.t) {
+		within(r.t, tortureStall, strings.Join(command, " "), func() error {
+			if out, err := r.strake(h.replicaHost, command...); err != nil {
+				return fmt.Errorf("%w: %s", err, out)
+			}
+			return nil
+		})
+		if moves {
+			r.lead(r.others(r.whole())[0])
+		}
+	}
+	r.renewToken()
+	return roomFault{unnamed: true}
+}
+
+// thiefOf has the authority's key from a replica's disk, and trusts all the servers that it has met.
+func thiefOf(t *testing.T, h *replicaHost) *auth.Guard {
+	file, err := os.ReadFile(filepath.Join(h.dir, "replica", "identity"))
+	must(t, err)
+	var identity struct{ Secret []byte }
+	_, text, _ := bytes.Cut(file, []byte("\n"))
+	must(t, json.Unmarshal(text, &identity))
+	c, err := authority.IssueHome(identity.Secret, "thief", 0)
+	must(t, err)
+	g := new(auth.Guard)
+	g.SetCredential(c)
+	return g
+}
+
+func greet(ctx context.Context, g *auth.Guard, address string) error {
+	nc, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return err
+	}
+	defer nc.Close()
+	_, err = g.Greet(ctx, nc, "MGS")
+	return err
+}
+
+// TestRetiredKeysAdmitNobody has a failover in each phase, a file that stays open throughout, and a client that is off meanwhile.
+func TestRetiredKeysAdmitNobody(t *testing.T) {
+	g := newThreeHosts(t, clusterOptions{clients: 2}, "")
+	thief, commands := thiefOf(t, g.hosts[1]), keyCommands(t)
+	open, err := os.Create(filepath.Join(g.mnt, "open"))
+	must(t, err)
+	defer open.Close()
+	must(t, os.Remove(open.Name()))
+	var want []byte
+	write := func() {
+		t.Helper()
+		block := bytes.Repeat([]byte{byte(len(want) >> 20)}, 1<<20)
+		_, err := open.Write(block)
+		must(t, err)
+		want = append(want, block...)
+	}
+	failover := func() {
+		t.Helper()
+		write()
+		leader := g.whole()
+		leader.kill(t)
+		leader.again(t)
+		g.whole()
+		write()
+		must(t, open.Sync())
+	}
+	write()
+	g.mustStrake(g.hosts[0], 1, "begin with strake key rotate", "key", "retire")
+	g.client(t, 1).terminate(t)
+
+	g.mustStrake(g.hosts[1], 0, "generation 1", commands[0]...)
+	g.mustStrake(g.hosts[2], 1, "being replaced already", commands[0]...)
+	failover()
+	must(t, greet(t.Context(), thief, g.hosts[2].address))
+	g.mustStrake(g.hosts[2], 0, "still trusted", commands[1]...)
+	must(t, poll(g.limit, func() error {
+		if out, _ := g.strake(g.hosts[0], "key", "retire"); !strings.Contains(out, "lack a new certificate: "+g.client(t, 1).name+".") {
+			return retry("retire: %s", out)
+		}
+		return nil
+	}))
+	if out := g.mustStrake(g.hosts[0], 0, "make a backup", "key", "retire", "--force"); strings.Contains(out, "not confirmed") {
+		t.Error(out)
+	}
+	for range 2 {
+		for _, h := range g.hosts {
+			if err := greet(t.Context(), thief, h.address); err == nil {
+				t.Errorf("%s admits the old key", h.name)
+			}
+		}
+		failover()
+	}
+	g.startClient(t, 1) // Its token is void by now.
+	shell(t, g.at[1], "seq 100000 | dd of=late conv=fsync status=none")
+
+	g.mustStrake(g.hosts[0], 0, "generation 2", commands[0]...)
+	g.mustStrake(g.hosts[0], 0, "make a backup", commands[2]...)
+	g.join(g.newHost())
+	failover()
+	shell(t, g.mnt, "seq 100000 | cmp - late")
+	got := make([]byte, len(want))
+	if _, err := open.ReadAt(got, 0); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("the file that was open throughout: %v", err)
+	}
+}
+
+// TestRestoreFromBeforeARotation follows docs/security.md: with new tokens, all nodes are who they were.
+func TestRestoreFromBeforeARotation(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, layoutProcesses, clusterOptions{tls: true})
+	mds, backup := c.node(t, "mds"), filepath.Join(c.base, "backup")
+	strake := func(args ...string) string {
+		return run(t, "", slices.Concat([]string{builtBinary}, args, []string{"--data", mds.data[0]})...)
+	}
+	c.setstripe(t, filepath.Join(c.mnt, "f"), 2, "1m")
+	shell(t, c.mnt, "seq 500000 | dd of=f conv=fsync status=none")
+	c.mustLctl(t, []string{"mds"}, "backup", "strake-MDT0000", backup)
+	for _, command := range keyCommands(t) {
+		strake(command...)
+	}
+	must(t, c.stop())
+	c.restart(t)
+	shell(t, c.mnt, "seq 500000 | cmp - f")
+	nodes := strings.Count(strake("node", "list"), "\n")
+	must(t, c.stop())
+	if out := strake("check"); strings.Contains(out, "damaged") {
+		t.Error(out)
+	}
+
+	must(t, os.RemoveAll(mds.data[0]))
+	strake("restore", backup)
+	must(t, os.Remove(filepath.Join(c.base, "token")))
+	c.restart(t)
+	shell(t, c.mnt, "seq 500000 | cmp - f")
+	if list := strake("node", "list"); strings.Count(list, "\n") != nodes {
+		t.Error(list)
+	}
+}
