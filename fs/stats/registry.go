@@ -27,8 +27,10 @@ type Registry struct {
 // tree is what a Registry shares with its scopes.
 type tree struct {
 	mu sync.RWMutex
-	// entries are ordered by path. An MDS has some 30 for each OST, so no change may take a pass over all. guarded by mu
-	entries  btree.Map[string, *Entry]
+	// paths orders the keys of entries. An MDS has some 30 for each OST, so no change may take a pass over all. The B-tree has no
+	// entries itself: the stale slots of its nodes would keep a stopped target in memory. guarded by mu
+	paths    btree.Set[string]
+	entries  map[string]*Entry   // guarded by mu
 	changes  uint64              // of entries; guarded by mu
 	matches  map[string][]*Entry // by pattern, since the last change; guarded by mu
 	families map[string]*family  // by metric name; guarded by mu
@@ -52,7 +54,7 @@ type family struct {
 
 // NewRegistry returns an empty registry.
 func NewRegistry() *Registry {
-	return &Registry{tree: &tree{families: map[string]*family{}, began: time.Now()}}
+	return &Registry{tree: &tree{entries: map[string]*Entry{}, families: map[string]*family{}, began: time.Now()}}
 }
 
 // Counter returns the counter at path, made at the first call. help is one sentence with
@@ -132,7 +134,7 @@ func (r *Registry) enter(e *Entry, labels []Label) *Entry {
 	if r.revoked {
 		return e
 	}
-	if old, ok := r.entries.Get(e.Path); ok {
+	if old, ok := r.entries[e.Path]; ok {
 		if old.Kind != e.Kind {
 			panic(fmt.Sprintf("stats: %s is a %v, registered again as a %v", e.Path, old.Kind, e.Kind))
 		}
@@ -147,14 +149,16 @@ func (r *Registry) enter(e *Entry, labels []Label) *Entry {
 
 func (r *Registry) addLocked(e *Entry) {
 	r.joinFamilyLocked(e)
-	r.entries.Set(e.Path, e)
+	r.entries[e.Path] = e
+	r.paths.Insert(e.Path)
 	r.changes++
 	r.matches = nil
 }
 
 func (r *Registry) removeLocked(e *Entry) {
 	r.leaveFamilyLocked(e)
-	r.entries.Delete(e.Path)
+	delete(r.entries, e.Path)
+	r.paths.Delete(e.Path)
 	r.changes++
 	r.matches = nil
 }
@@ -265,7 +269,7 @@ func (r *Registry) Unregister(prefix string) {
 	if r.revoked {
 		return
 	}
-	if e, ok := r.entries.Get(prefix); ok {
+	if e, ok := r.entries[prefix]; ok {
 		r.removeLocked(e)
 	}
 	for _, e := range r.withPrefixLocked(prefix + ".") {
@@ -303,7 +307,7 @@ func (r *Registry) Rename(prefix, to string) {
 				moved.Labels[i].Value = is
 			}
 		}
-		if _, taken := r.entries.Get(moved.Path); taken {
+		if _, taken := r.entries[moved.Path]; taken {
 			panic(fmt.Sprintf("stats: %s is taken, %s cannot move there", moved.Path, e.Path))
 		}
 		r.removeLocked(e)
@@ -381,11 +385,11 @@ func (r *Registry) withPrefix(prefix string) []*Entry {
 }
 
 func (r *Registry) withPrefixLocked(prefix string) (found []*Entry) {
-	r.entries.Ascend(prefix, func(path string, e *Entry) bool {
+	r.paths.Ascend(prefix, func(path string) bool {
 		if !strings.HasPrefix(path, prefix) {
 			return false
 		}
-		found = append(found, e)
+		found = append(found, r.entries[path])
 		return true
 	})
 	return found

@@ -13,7 +13,7 @@ func TestRevokedScopeLeavesItsSuccessorAlone(t *testing.T) {
 	old.Counter("mdt.a.closes", "Closes.").Inc()
 	old.Rename("mdt.a", "mdt.b")
 	old.Unregister("mdt")
-	if r.entries.Len() != 2 || r.Counter("mdt.a.opens", "Opens.") != counter || r.withPrefix("mdt.a.state")[0].text() != "new" {
-		t.Errorf("the tree has changed: %v", r.entries.Keys())
+	if len(r.entries) != 2 || r.Counter("mdt.a.opens", "Opens.") != counter || r.withPrefix("mdt.a.state")[0].text() != "new" {
+		t.Errorf("the tree has changed: %v", r.paths.Keys())
 	}
 }
