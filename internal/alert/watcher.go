@@ -134,11 +134,11 @@ func (w *Watcher) save(ctx context.Context) bool {
 	case <-limited.Done():
 		w.saving, err = done, limited.Err()
 	}
+	w.saved = text
 	if err != nil {
-		text = nil
+		w.saved = nil
 		w.log.Debug("saving which alerts were sent", "err", err)
 	}
-	w.saved = text
 	return !errors.Is(err, ErrDeposed) && ctx.Err() == nil
 }
 
