@@ -75,7 +75,8 @@ func (m *mds) retire(ctx context.Context, force bool) (untold []string, err erro
 		return nil, err
 	}
 	m.announceKeys()
-	limited, cancel := context.WithTimeout(ctx, announceTime)
+	// The servers confirm once they have connected and registered anew.
+	limited, cancel := context.WithTimeout(ctx, announceTime+3*reportEvery)
 	defer cancel()
 	return m.mgs.AwaitServers(limited), nil
 }

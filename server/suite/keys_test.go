@@ -41,8 +41,8 @@ func (r *machineRoom) replaceKeys(h *roomHost) roomFault {
 	moves := r.rnd.IntN(2) == 0
 	for _, command := range keyCommands(r.t) {
 		within(r.t, tortureStall, strings.Join(command, " "), func() error {
-			if out, err := r.strake(h.replicaHost, command...); err != nil {
-				return fmt.Errorf("%w: %s", err, out)
+			if out, err := r.strake(h.replicaHost, command...); err != nil || strings.Contains(out, "not confirmed") {
+				return fmt.Errorf("%s: %w", out, err)
 			}
 			return nil
 		})
@@ -119,7 +119,7 @@ func TestRetiredKeysAdmitNobody(t *testing.T) {
 		}
 		return nil
 	}))
-	if out := g.mustStrake(g.hosts[0], 0, "make a backup", "key", "retire", "--force"); strings.Contains(out, "not confirmed") {
+	if out := g.mustStrake(g.others(g.leader())[0], 0, "make a backup", "key", "retire", "--force"); strings.Contains(out, "not confirmed") {
 		t.Error(out)
 	}
 	for range 2 {
