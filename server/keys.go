@@ -36,14 +36,26 @@ func (m *mds) obeyAboutKeys(ctx context.Context, q *auth.Order) (out auth.Outcom
 }
 
 func (m *mds) keyStatus() *auth.KeyStatus {
-	k, group := m.authority.KeyStatus(), m.n.Replicas()
+	k := m.authority.KeyStatus()
 	k.Replicas = []string{}
-	for i := range group.Replicas {
-		if r := &group.Replicas[i]; !m.alone() && k.Rotating && auth.Stage(r.KeyStage).Generation() < k.Generation {
-			k.Replicas = append(k.Replicas, r.Node)
-		}
+	if k.Rotating {
+		k.Replicas = append(k.Replicas, m.replicasBehind(m.authority.Stage())...)
 	}
 	return k
+}
+
+// replicasBehind names those that are not known to have stored a stage.
+func (m *mds) replicasBehind(stage auth.Stage) (names []string) {
+	if m.alone() {
+		return nil
+	}
+	group := m.n.Replicas()
+	for i := range group.Replicas {
+		if r := &group.Replicas[i]; auth.Stage(r.KeyStage) < stage {
+			names = append(names, r.Node)
+		}
+	}
+	return names
 }
 
 func (m *mds) rotate() error {
@@ -61,7 +73,7 @@ func (m *mds) rotate() error {
 	return nil
 }
 
-// retire returns the targets whose servers have not confirmed. It may be repeated.
+// retire returns the targets and the replicas that have not confirmed. It may be repeated.
 func (m *mds) retire(ctx context.Context, force bool) (untold []string, err error) {
 	switch k := m.keyStatus(); {
 	case k.Generation == 0:
@@ -78,7 +90,11 @@ func (m *mds) retire(ctx context.Context, force bool) (untold []string, err erro
 	// The servers confirm once they have connected and registered anew.
 	limited, cancel := context.WithTimeout(ctx, announceTime+3*reportEvery)
 	defer cancel()
-	return m.mgs.AwaitServers(limited), nil
+	untold = m.mgs.AwaitServers(limited)
+	for len(m.replicasBehind(m.authority.Stage())) > 0 && limited.Err() == nil {
+		time.Sleep(50 * time.Millisecond)
+	}
+	return append(untold, m.replicasBehind(m.authority.Stage())...), nil
 }
 
 func nameFew(names []string) string {

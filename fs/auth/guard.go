@@ -47,10 +47,11 @@ type Guard struct {
 	learned trusted             // of the latest configuration that has any; guarded by mu
 }
 
-// opened is the node at the other end of a connection, and the generation of the certificate that it has shown.
+// opened is the node at the other end of a connection, and the signer of the certificate that it has shown.
 type opened struct {
 	node       uint64
 	generation uint32
+	authority  Pin
 }
 
 // SetCredential is for connections to come. Those that are open stay.
@@ -171,13 +172,14 @@ func (g *Guard) enter(nc net.Conn, peer *Certificate) error {
 	if g.revoked[peer.ID] {
 		return Revoked(peer.Node)
 	}
-	if t := g.trustedLocked(); peer.Generation < t.oldest() {
+	shown := opened{peer.ID, peer.Generation, peer.Authority}
+	if t := g.trustedLocked(); !t.keeps(shown) {
 		return otherGenerationError{peer.Generation, t.stage.Generation()}
 	}
 	if g.open == nil {
 		g.open = map[net.Conn]opened{}
 	}
-	g.open[nc] = opened{peer.ID, peer.Generation}
+	g.open[nc] = shown
 	return nil
 }
 
@@ -209,7 +211,7 @@ func (g *Guard) Learn(c *wirepb.Config) {
 		g.revoked[node] = true
 	}
 	for nc, peer := range g.open {
-		if g.revoked[peer.node] || peer.generation < g.learned.oldest() {
+		if g.revoked[peer.node] || rotated && !told.keeps(peer) {
 			cut = append(cut, nc)
 		}
 	}

@@ -163,7 +163,9 @@ func (k *Keeper) renewOnce(ctx context.Context, old *Credential) error {
 	if err != nil {
 		return err
 	}
-	k.guard.SetCredential(c)
+	if !k.guard.own.CompareAndSwap(old, c) { // Home has got a later generation meanwhile.
+		return nil
+	}
 	k.unsaved.Store(true)
 	k.o.Log.Info("certificate renewed", "node", c.Node, "expires", c.Expires)
 	return nil

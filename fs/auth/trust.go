@@ -72,8 +72,12 @@ func succeeds(next, authority *x509.Certificate) bool {
 	return next.IsCA && generationOf(next) == generationOf(authority)+1 && next.CheckSignatureFrom(authority) == nil
 }
 
-// oldest is the lowest generation that may be admitted.
-func (t trusted) oldest() uint32 { return uint32(t.stage) / 2 }
+// keeps reports whether a connection that was admitted under an earlier stage may stay. Whoever has a generation's key can make a
+// next one of their own, so the number does not tell.
+func (t trusted) keeps(peer opened) bool {
+	isPrevious := t.previous != nil && peer.authority == fingerprintOf(t.previous)
+	return peer.generation > t.stage.Generation() || peer.authority == fingerprintOf(t.current) || isPrevious
+}
 
 // verify reads a peer's certificate, expired or not. It also admits the next generation, which the current one has signed. So
 // the nodes can change over in any order.
@@ -100,13 +104,14 @@ func (e otherGenerationError) Error() string {
 		"a node that cannot catch up needs a new token")
 }
 
-// trusted is what the holder of the credential trusts until a configuration tells it more.
+// trusted is what the holder of the credential trusts until a configuration tells it more. A stored credential does not say whether the
+// generation before is retired. So it does not trust that one, and has the lower of the two stages, which either configuration replaces.
 func (c *Credential) trusted() trusted {
 	if c.home != nil {
 		return *c.home
 	}
 	t := trustedOf(c.authority, nil)
-	t.stage = max(t.stage, 1) - 1 // A stored credential does not say whether the generation before is retired.
+	t.stage = max(t.stage, 1) - 1
 	return t
 }
 

@@ -42,15 +42,17 @@ func chainOf(c *Credential) []*x509.Certificate { return []*x509.Certificate{c.t
 func TestRetirementCutsOpenConnections(t *testing.T) {
 	first := newSigner()
 	second := must(first.Next(time.Now()))
-	g, old := guardOf(second, HomeID, rpc.RoleAny, 0), guardOf(first, 6, rpc.RoleClient, 0).Credential()
-	here, there := net.Pipe()
-	must(0, g.enter(here, &old.Certificate))
-	g.Learn(&wirepb.Config{Authorities: second.Settled().Authorities()})
-	_ = there.SetDeadline(time.Now()) // It fails once the other end is closed.
-	if _, err := there.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("the connection is open: %v", err)
-	}
-	if g.enter(here, &old.Certificate) == nil {
-		t.Error("a handshake that has begun before gets through")
+	for name, s := range map[string]*Signer{"retired": first, "made with the retired key": must(first.Next(time.Now()))} {
+		g, peer := guardOf(first, HomeID, rpc.RoleAny, 0), guardOf(s, 6, rpc.RoleClient, 0).Credential()
+		here, there := net.Pipe()
+		must(0, g.enter(here, &peer.Certificate))
+		g.Learn(&wirepb.Config{Authorities: second.Settled().Authorities()})
+		_ = there.SetDeadline(time.Now()) // It fails once the other end is closed.
+		if _, err := there.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+			t.Errorf("%s: the connection is open: %v", name, err)
+		}
+		if g.enter(here, &peer.Certificate) == nil {
+			t.Errorf("%s: a handshake that has begun before gets through", name)
+		}
 	}
 }

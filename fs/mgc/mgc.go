@@ -1,6 +1,7 @@
 package mgc
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -136,7 +137,7 @@ func (m *MGC) applyParams() {
 	m.applyMu.Lock()
 	defer m.applyMu.Unlock()
 	c := m.Last()
-	if m.applied != nil && m.applied.Version == c.Version {
+	if m.applied != nil && m.applied.Version == c.Version && bytes.Equal(m.applied.Authorities, c.Authorities) {
 		return
 	}
 	m.applied = c

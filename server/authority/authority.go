@@ -108,8 +108,8 @@ type node struct {
 	// Key is the public key of the newest certificate, by which a petition is known that comes again.
 	Key []byte `json:"key,omitempty"`
 	// Generation is that of the newest certificate. OlderKeys are the public keys of others, the oldest first.
-	Generation uint32   `json:"generation,omitempty"`
-	OlderKeys  [][]byte `json:"older_keys,omitempty"`
+	Generation uint32     `json:"generation,omitempty"`
+	OlderKeys  []olderKey `json:"older_keys,omitempty"`
 	// Tokens are the digests of those that it has shown and that may be valid still.
 	Tokens []string `json:"tokens,omitempty"`
 }

@@ -87,7 +87,7 @@ func later(a, b time.Time) time.Time {
 // decideLocked says which node a petitioner is. One that has a certificate stays who it is, unless its token is for something else.
 func (a *Authority) decideLocked(p *auth.Petition, shown *auth.Certificate, now time.Time) (node, error) {
 	t := a.validTokenLocked(p, now)
-	if shown = a.credibleLocked(p, shown); shown == nil && p.Proven != nil && t == nil {
+	if shown = a.credibleLocked(p, shown, now); shown == nil && p.Proven != nil && t == nil {
 		return node{}, refuse("the file system's keys were replaced, and this node's key is not on record: "+
 			"start it with a token of strake token create --role %v", p.Roles)
 	}
@@ -228,11 +228,12 @@ func (a *Authority) Met(c *auth.Certificate, from net.Addr) {
 			n = *old
 		}
 		switch {
-		case !current:
+		case !current: // Anybody with a backup may have signed it.
 		case n.Key == nil || c.Issued.After(n.Issued):
 			n.certified(c.Key[:], c.Generation)
+			n.Issued, n.Expires = later(n.Issued, c.Issued), later(n.Expires, c.Expires)
 		default:
-			n.remember(c.Key[:])
+			n.remember(olderKey{c.Key[:], c.Generation, c.Expires})
 		}
 		return edits{n.key(): encode(n)}, nil
 	})

@@ -35,7 +35,7 @@ func (a *Authority) Keys() *Keys {
 		return nil
 	}
 	k := &Keys{s.Authorities(), permit.Keys{Signing: s.Derive("strake capabilities"), Others: slices.Clone(a.formerKeys)}}
-	// The new key signs only from the retirement on, when every OST knows it.
+	// The new key signs only from the retirement on, when every OST knows it. Until then it has the place of the last former key, which signs.
 	if others := k.Permits.Others; s.Stage().Rotating() && len(others) > 0 {
 		last := &others[len(others)-1]
 		k.Permits.Signing, last.Key = last.Key, k.Permits.Signing
@@ -94,7 +94,7 @@ func (a *Authority) KeyStatus() *auth.KeyStatus {
 
 // credibleLocked returns what a petitioner is known to be, or nil. A certificate of an earlier generation says nothing, since
 // whoever has a backup can sign one. Its holder is known by its own key, which no backup has.
-func (a *Authority) credibleLocked(p *auth.Petition, shown *auth.Certificate) *auth.Certificate {
+func (a *Authority) credibleLocked(p *auth.Petition, shown *auth.Certificate, now time.Time) *auth.Certificate {
 	s := a.signer.Load()
 	// A generation is ahead of the authority after a restore.
 	if shown != nil && (s.Stage() == 0 || shown.Authority == s.Fingerprint() || shown.Generation > s.Stage().Generation()) {
@@ -104,27 +104,48 @@ func (a *Authority) credibleLocked(p *auth.Petition, shown *auth.Certificate) *a
 		return nil
 	}
 	n := a.nodes[p.Proven.ID]
-	lostReply := bytes.Equal(p.Key, n.Key)
-	if bytes.Equal(p.Proven.Key, n.Key) || n.knows(p.Proven.Key) && (s.Stage().Rotating() || lostReply) {
-		return &auth.Certificate{Identity: n.identity(), Issued: n.Issued, Expires: n.Expires}
+	if !n.isProvenBy(p, s.Stage().Rotating(), now) {
+		return nil
 	}
-	return nil
+	return &auth.Certificate{Identity: n.identity(), Issued: n.Issued, Expires: n.Expires}
 }
 
-func (n *node) knows(key []byte) bool {
-	return bytes.Equal(key, n.Key) || slices.ContainsFunc(n.OlderKeys, func(older []byte) bool { return bytes.Equal(key, older) })
+// olderKey is the public key of a certificate that is not a node's newest.
+type olderKey struct {
+	Key        []byte    `json:"key"`
+	Generation uint32    `json:"generation,omitempty"`
+	Expires    time.Time `json:"expires"`
 }
 
-// certified makes a key the node's newest.
+// isProvenBy reports whether a petitioner is the node. The newest key always proves that. An older one does if it asks again for
+// the certificate whose reply was lost; or, until it expires, during a rotation and while the node has got no later generation.
+func (n *node) isProvenBy(p *auth.Petition, rotating bool, now time.Time) bool {
+	older := n.older(p.Proven.Key)
+	if older == nil {
+		return bytes.Equal(p.Proven.Key, n.Key)
+	}
+	return bytes.Equal(p.Key, n.Key) || now.Before(older.Expires) && (rotating || older.Generation == n.Generation)
+}
+
+// older returns nil for the newest key, and for one that is not on record.
+func (n *node) older(key []byte) *olderKey {
+	i := slices.IndexFunc(n.OlderKeys, func(k olderKey) bool { return bytes.Equal(k.Key, key) })
+	if i < 0 || bytes.Equal(key, n.Key) {
+		return nil
+	}
+	return &n.OlderKeys[i]
+}
+
+func (n *node) knows(key []byte) bool { return bytes.Equal(key, n.Key) || n.older(key) != nil }
+
+// certified makes a key the node's newest. Call it before Expires changes.
 func (n *node) certified(key []byte, generation uint32) {
-	if !bytes.Equal(key, n.Key) {
-		n.remember(n.Key)
+	if len(n.Key) > 0 && !bytes.Equal(key, n.Key) {
+		n.remember(olderKey{n.Key, n.Generation, n.Expires})
 	}
 	n.Key, n.Generation = key, generation
 }
 
-func (n *node) remember(key []byte) {
-	if len(key) > 0 {
-		n.OlderKeys = slices.Concat(n.OlderKeys[max(len(n.OlderKeys)-nodeKeysMax+1, 0):], [][]byte{key})
-	}
+func (n *node) remember(k olderKey) {
+	n.OlderKeys = slices.Concat(n.OlderKeys[max(len(n.OlderKeys)-nodeKeysMax+1, 0):], []olderKey{k})
 }

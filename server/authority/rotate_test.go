@@ -47,6 +47,22 @@ func TestOnlyItsOwnKeyTakesANodeThroughARotation(t *testing.T) {
 	o.refused(renewal(on, last.Key), nil, "revoked")
 }
 
+func TestAnOlderKeyProvesANodeUntilItExpires(t *testing.T) {
+	o := newOffice(t)
+	first := petition(o.token(auth.Order{}), "")
+	c := must(o.grant(first, nil))
+	o.now = o.now.Add(defaultLifetime / 2)
+	shared := []*auth.Petition{petition(nil, ""), petition(nil, "")} // Two processes renew one file, which keeps either key.
+	for _, p := range shared {
+		must(o.grant(p, c))
+	}
+	o.now = o.now.Add(defaultLifetime / 2)
+	must(0, o.Rotate(t.Context(), permit.Key{1}))
+	o.refused(renewal(c, first.Key), c, "not on record")
+	must(0, o.Retire(t.Context(), 5))
+	must(o.grant(renewal(c, shared[0].Key), nil))
+}
+
 func TestANewKeyOfCapabilitiesIsKnownBeforeItSigns(t *testing.T) {
 	o, old := newOffice(t), permit.Key{1}
 	must(0, o.Rotate(t.Context(), old))

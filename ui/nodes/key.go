@@ -19,7 +19,7 @@ const (
 Tokens that were made before are void. The old keys are trusted until strake key retire.`
 
 	retireLong = `retire ends the trust in the old keys, once every node has a new certificate. Make a backup afterwards: the nodes do not trust
-the keys in an earlier one.`
+the keys in one from before rotate.`
 )
 
 // keyCommand is one run of strake key.
@@ -49,7 +49,7 @@ func (k *keyCommand) run(c *cobra.Command, verb string) error {
 		return err
 	}
 	if len(out.Untold) > 0 {
-		fmt.Fprintln(c.ErrOrStderr(), "the servers of these have not confirmed, and trust the old keys until they reach the MGS:", strings.Join(out.Untold, ", "))
+		fmt.Fprintln(c.ErrOrStderr(), "these have not confirmed, and trust the old keys until they reach the MGS:", strings.Join(out.Untold, ", "))
 	}
 	if k.asJSON {
 		return json.NewEncoder(c.OutOrStdout()).Encode(out.Keys)
@@ -86,7 +86,7 @@ func describeKeys(k *auth.KeyStatus, verb string) string {
 	case k.Rotating:
 		lines = append(lines, "the old keys are still trusted: finish with strake key retire --wait")
 	case verb == auth.VerbRetire:
-		lines = append(lines, "the old keys are retired: make a backup now, since the nodes do not trust the keys in an earlier one")
+		lines = append(lines, "the old keys are retired: make a backup now, since the nodes do not trust the keys in one from before rotate")
 	}
 	return strings.Join(lines, "\n")
 }
