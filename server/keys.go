@@ -1,7 +1,9 @@
 package server
 
 import (
+	"bytes"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -9,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/internal/phrase"
 	"github.com/strakefs/strake/server/authority"
 )
@@ -79,9 +82,9 @@ func (m *mds) retire(ctx context.Context, force bool) (untold []string, err erro
 	case k.Generation == 0:
 		return nil, status.Errorf(status.Invalid, "there are no old keys: begin with strake key rotate")
 	case len(k.Replicas) > 0:
-		return nil, status.Errorf(status.Again, "these replicas are down or lack the new keys: %s. Start them, or see lctl replica_remove", nameFew(k.Replicas))
+		return nil, status.Errorf(status.Again, "these replicas have not stored the new keys yet: %s. One that is down must be started or removed", nameFew(k.Replicas))
 	case k.Rotating && len(k.Nodes) > 0 && !force:
-		return nil, status.Errorf(status.Again, "these nodes lack a new certificate: %s. Start or revoke them, or give --force if they are off", nameFew(k.Nodes))
+		return nil, status.Errorf(status.Again, "these nodes lack a new certificate: %s. One that is off must be started or revoked, or needs --force", nameFew(k.Nodes))
 	}
 	if err := m.authority.Retire(m.lifetime.ctx, m.n.nodemaps.guard.NowNsec()); err != nil {
 		return nil, err
@@ -90,9 +93,13 @@ func (m *mds) retire(ctx context.Context, force bool) (untold []string, err erro
 	// The servers confirm once they have connected and registered anew.
 	limited, cancel := context.WithTimeout(ctx, announceTime+3*reportEvery)
 	defer cancel()
+	defer context.AfterFunc(m.lifetime.ctx, cancel)()
 	untold = m.mgs.AwaitServers(limited)
 	for len(m.replicasBehind(m.authority.Stage())) > 0 && limited.Err() == nil {
 		time.Sleep(50 * time.Millisecond)
+	}
+	if m.lifetime.ctx.Err() != nil {
+		return nil, errLeaderChanged
 	}
 	return append(untold, m.replicasBehind(m.authority.Stage())...), nil
 }
@@ -153,7 +160,7 @@ func (n *Node) followKeys(ctx context.Context) {
 	}
 }
 
-// storeSecret returns the stage that the replica's identity has afterwards, or 0 if it cannot be written.
+// storeSecret returns the stage that the replica's identity has afterwards, or 0 if that must be tried again.
 func (n *Node) storeSecret(ctx context.Context) auth.Stage {
 	g := n.group()
 	if dev := g.Device(); dev != nil {
@@ -166,10 +173,28 @@ func (n *Node) storeSecret(ctx context.Context) auth.Stage {
 	}
 	secret := n.trust.homeSecret()
 	s, err := auth.ParseSigner(secret)
-	if err != nil || g.SetSecret(secret, uint32(s.Stage())) != nil {
+	if err != nil {
+		return 0
+	}
+	// The retirement closes all connections that were made with old certificates. If the followers lost theirs together, they would elect
+	// another leader. So they connect anew beforehand, one after the other.
+	if s.Stage().Rotating() && !bytes.Equal(secret, g.Secret()) && !n.HasMDT() {
+		if !isNextFollower(new(n.Replicas()), s.Stage()) {
+			return 0
+		}
+		n.trust.guard.Disconnect(auth.HomeID)
+	}
+	if g.SetSecret(secret, uint32(s.Stage())) != nil {
 		return 0 // Health tells of a disk that fails, and strake key status of the replica.
 	}
 	return s.Stage()
+}
+
+// isNextFollower reports whether all followers with a smaller name than this replica's have stored a stage.
+func isNextFollower(group *membership.Status, stage auth.Stage) bool {
+	return !slices.ContainsFunc(group.Replicas, func(r membership.Replica) bool {
+		return r.Role == membership.Follower && r.Node < group.Self && auth.Stage(r.KeyStage) < stage
+	})
 }
 
 // KeysRotating reports whether old keys wait to be retired. It is false unless HasMDT.

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"strings"
 	"sync"
@@ -181,6 +182,18 @@ func (g *Guard) enter(nc net.Conn, peer *Certificate) error {
 	}
 	g.open[nc] = shown
 	return nil
+}
+
+// Disconnect closes all connections with a node. Those that are made anew have the current credentials.
+func (g *Guard) Disconnect(node uint64) {
+	g.mu.Lock()
+	open := maps.Clone(g.open)
+	g.mu.Unlock()
+	for nc, peer := range open {
+		if peer.node == node {
+			_ = nc.Close() // Its reader finds out, and has it forgotten.
+		}
+	}
 }
 
 // Forget implements rpc.Guard.

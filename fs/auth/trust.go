@@ -100,8 +100,10 @@ type otherGenerationError struct{ peer, own uint32 }
 
 // Error implements error.
 func (e otherGenerationError) Error() string {
-	return fmt.Sprintf("the peer's certificate is from generation %d of the file system's keys, and this node trusts generation %d: %s", e.peer, e.own,
-		"a node that cannot catch up needs a new token")
+	if e.peer > e.own {
+		return fmt.Sprintf("the file system's keys were replaced %d times since this node has got its certificate: start it with a new token", e.peer-e.own)
+	}
+	return fmt.Sprintf("the peer's certificate is from generation %d of the file system's keys, and generation %d is in use", e.peer, e.own)
 }
 
 // trusted is what the holder of the credential trusts until a configuration tells it more. A stored credential does not say whether the

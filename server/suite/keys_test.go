@@ -133,8 +133,14 @@ func TestRetiredKeysAdmitNobody(t *testing.T) {
 	g.startClient(t, 1) // Its token is void by now.
 	shell(t, g.at[1], "seq 100000 | dd of=late conv=fsync status=none")
 
-	g.mustStrake(g.hosts[0], 0, "generation 2", commands[0]...)
-	g.mustStrake(g.hosts[0], 0, "make a backup", commands[2]...)
+	leader := g.whole()
+	for range size(2, 12) {
+		g.mustStrake(g.hosts[0], 0, "still trusted", commands[0]...)
+		g.mustStrake(g.hosts[0], 0, "make a backup", commands[2]...)
+		if write(); g.whole() != leader {
+			t.Fatal("the rotation has moved the lead")
+		}
+	}
 	g.join(g.newHost())
 	failover()
 	shell(t, g.mnt, "seq 100000 | cmp - late")

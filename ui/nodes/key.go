@@ -81,6 +81,9 @@ func describeKeys(k *auth.KeyStatus, verb string) string {
 	lines := []string{fmt.Sprintf("generation %d of the keys is in use (authority %s)", k.Generation, k.Authority)}
 	if behind := slices.Concat(k.Replicas, k.Nodes); len(behind) > 0 && verb != auth.VerbRotate {
 		lines = append(lines, "without the new keys: "+phrase.Printable(strings.Join(behind, ", ")))
+		if !k.Rotating {
+			lines = append(lines, "these catch up when they start, and need a new token if another rotation comes first")
+		}
 	}
 	switch {
 	case k.Rotating:
