@@ -82,9 +82,11 @@ func (m *mds) retire(ctx context.Context, force bool) (untold []string, err erro
 	case k.Generation == 0:
 		return nil, status.Errorf(status.Invalid, "there are no old keys: begin with strake key rotate")
 	case len(k.Replicas) > 0:
-		return nil, status.Errorf(status.Again, "these replicas have not stored the new keys yet: %s. One that is down must be started or removed", nameFew(k.Replicas))
+		return nil, status.Errorf(status.Again,
+			"these replicas have not stored the new keys yet: %s. One that is down must be started or removed", nameFew(k.Replicas))
 	case k.Rotating && len(k.Nodes) > 0 && !force:
-		return nil, status.Errorf(status.Again, "these nodes lack a new certificate: %s. One that is off must be started or revoked, or needs --force", nameFew(k.Nodes))
+		return nil, status.Errorf(status.Again,
+			"these nodes lack a new certificate: %s. One that is off must be started or revoked, or needs --force", nameFew(k.Nodes))
 	}
 	if err := m.authority.Retire(m.lifetime.ctx, m.n.nodemaps.guard.NowNsec()); err != nil {
 		return nil, err
