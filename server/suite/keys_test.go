@@ -36,7 +36,8 @@ func (g *replicaGroup) renewToken() {
 	must(g.t, g.makeToken(g.leader().node))
 }
 
-// replaceKeys is a fault of the torture. In one case of two the lead moves after each command.
+// replaceKeys is a fault of the torture. In one case of two the lead moves after each command. The retirement closes the connections of
+// all parts, so health may name any.
 func (r *machineRoom) replaceKeys(h *roomHost) roomFault {
 	moves := r.rnd.IntN(2) == 0
 	for _, command := range keyCommands(r.t) {
@@ -51,7 +52,7 @@ func (r *machineRoom) replaceKeys(h *roomHost) roomFault {
 		}
 	}
 	r.renewToken()
-	return roomFault{unnamed: true}
+	return roomFault{parts: r.parts(), unnamed: true}
 }
 
 // thiefOf has the authority's key from a replica's disk, and trusts all the servers that it has met.
