@@ -138,7 +138,7 @@ await run({
     assert.ok(names(await page.locator('.waits .holder').first().textContent(), 0))
     await page.locator('.waits a', { hasText: file }).click()
     await row('queues', (r) => r.State === 'waiting' && r.Mode === 'PW' && r.Covers === '[0, 4096)' && names(r.Client, 1))
-    await agrees('oss0', 'ldlm.namespaces.*OST0000*.blocking_asts', 'conflicts', 'OST0000', 'Blocking ASTs')
+    await agrees('oss0', 'ldlm.namespaces.*OST0000*.blocking_asts', 'conflicts', 'OST0000', 'Call-backs')
     await page.getByLabel('Node', { exact: true }).selectOption(`${settings.host}:${mounts[0]}`)
     await row('caches', (r) => r.Namespace === 'strake-MDT0000-mdc' && parseInt(r.Locks) > 0)
     await looksRight('locks')

@@ -231,6 +231,8 @@ cat >verbs <<END
 0 lctl activate two-OST0001
 22 lctl evict_client $mdt nobody
 0 token create --role oss
+0 token list
+1 token revoke 000000000000
 0 node list
 1 node release two-OST0001
 1 node revoke nobody
