@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/strakefs/strake/fs/auth"
@@ -66,7 +65,7 @@ func (m *mds) rotate() error {
 		return status.Errorf(status.Refused, "this needs every replica to be upgraded and up once: see lctl replica_status")
 	}
 	if old := m.mgs.Outdated(); len(old) > 0 {
-		return status.Errorf(status.Refused, "upgrade these first, since their version cannot follow: %s", phrase.Printable(nameFew(old)))
+		return status.Errorf(status.Refused, "upgrade these first, since their version cannot follow: %s", phrase.Printable(phrase.Some(6, old)))
 	}
 	// The wait outlasts the command: what has been published must be announced.
 	if err := m.authority.Rotate(m.lifetime.ctx, *m.n.nodemaps.guard.Key()); err != nil {
@@ -83,10 +82,10 @@ func (m *mds) retire(ctx context.Context, force bool) (untold []string, err erro
 		return nil, status.Errorf(status.Invalid, "there are no old keys: begin with strake key rotate")
 	case len(k.Replicas) > 0:
 		return nil, status.Errorf(status.Again,
-			"these replicas have not stored the new keys yet: %s. One that is down must be started or removed", nameFew(k.Replicas))
+			"these replicas have not stored the new keys yet: %s. One that is down must be started or removed", phrase.Some(6, k.Replicas))
 	case k.Rotating && len(k.Nodes) > 0 && !force:
 		return nil, status.Errorf(status.Again,
-			"these nodes lack a new certificate: %s. One that is off must be started or revoked, or needs --force", nameFew(k.Nodes))
+			"these nodes lack a new certificate: %s. One that is off must be started or revoked, or needs --force", phrase.Some(6, k.Nodes))
 	}
 	if err := m.authority.Retire(m.lifetime.ctx, m.n.nodemaps.guard.NowNsec()); err != nil {
 		return nil, err
@@ -104,14 +103,6 @@ func (m *mds) retire(ctx context.Context, force bool) (untold []string, err erro
 		return nil, errLeaderChanged
 	}
 	return append(untold, m.replicasBehind(m.authority.Stage())...), nil
-}
-
-func nameFew(names []string) string {
-	const named = 8
-	if len(names) > named {
-		return strings.Join(names[:named], ", ") + " and " + phrase.Count(len(names)-named, "other", "others")
-	}
-	return strings.Join(names, ", ")
 }
 
 // announceKeys puts the authority's keys in force here, and has the MGS tell them. Precondition: they are on disk.

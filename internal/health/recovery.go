@@ -169,7 +169,7 @@ func checkTargetRecovery(t *TargetRecovery, now time.Time) (found []admin.Findin
 	recent := t.EndedMs != nil && now.Sub(time.UnixMilli(*t.EndedMs)) < recoveryNews
 	if missing := t.Clients.Missing; len(missing) > 0 && t.recovers() {
 		found = append(found, admin.Transient.Finding(admin.KindRecovery, t.Name,
-			"waits for "+phrase.Count(len(missing), "client", "clients")+": "+nameSome(missing),
+			"waits for "+phrase.Count(len(missing), "client", "clients")+": "+phrase.Some(3, missing),
 			fmt.Sprintf("They come back by themselves when their hosts are up. In %.0f s they are evicted. "+
 				"If they will not come, end the wait: lctl abort_recovery %s", *t.TimeRemainingSec, t.Name)))
 	}

@@ -133,7 +133,7 @@ func replyStall(target string, requests []clientRequest) (stall admin.Finding, f
 	}
 	oldest := &requests[0]
 	title := fmt.Sprintf("of %s has waited %s for a reply from %s (%s)",
-		nameSome(distinct(clients)), phrase.Age(oldest.WaitedMs), target, phrase.Printable(oldest.Operation))
+		phrase.Some(3, distinct(clients)), phrase.Age(oldest.WaitedMs), target, phrase.Printable(oldest.Operation))
 	return admin.Warning.Finding(admin.KindRequestStalled, stallSubject, title, replyRemedy), true
 }
 
@@ -155,9 +155,9 @@ func lockStalls(resources []Resource) (found []admin.Finding) {
 			}
 		}
 		title := fmt.Sprintf("of %s has waited %s for a lock on %s",
-			nameSome(distinct(waiting)), phrase.Age(waiters[0].HeldMs), r.subject())
+			phrase.Some(3, distinct(waiting)), phrase.Age(waiters[0].HeldMs), r.subject())
 		if len(holding) > 0 {
-			title += ", held by " + nameSome(distinct(holding))
+			title += ", held by " + phrase.Some(3, distinct(holding))
 		}
 		found = append(found, admin.Warning.Finding(admin.KindRequestStalled, stallSubject, title, lockRemedy))
 	}
@@ -172,13 +172,4 @@ func distinct(names []string) (different []string) {
 		}
 	}
 	return different
-}
-
-// nameSome lists the first names, and counts the others.
-func nameSome(names []string) string {
-	const named = 3
-	if over := len(names) - named; over > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:named], ", "), over)
-	}
-	return strings.Join(names, ", ")
 }

@@ -35,15 +35,7 @@ func (h Host) String() string {
 	for _, name := range slices.Backward(h.Replicas) {
 		parts = slices.Insert(parts, 0, "the MDT on "+name)
 	}
-	return fmt.Sprintf("%s (%s)", h.Name, nameSome(parts))
-}
-
-func nameSome(names []string) string {
-	const named = 6
-	if over := len(names) - named; over > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:named], ", "), over)
-	}
-	return strings.Join(names, ", ")
+	return fmt.Sprintf("%s (%s)", h.Name, phrase.Some(6, parts))
 }
 
 // Window is a host's time in maintenance.
@@ -126,7 +118,7 @@ func (c *Cluster) Resolve(name string) (Host, error) {
 	if name == "" || len(h.OSTs)+len(h.Replicas) == 0 {
 		slices.Sort(known)
 		known = slices.DeleteFunc(slices.Compact(known), func(name string) bool { return name == "" })
-		return h, status.Errorf(status.NotExist, "no server has the host name or node name %.80q; there are %s", name, phrase.Printable(nameSome(known)))
+		return h, status.Errorf(status.NotExist, "no server has the host name or node name %.80q; there are %s", name, phrase.Printable(phrase.Some(6, known)))
 	}
 	slices.Sort(h.Replicas)
 	slices.Sort(h.OSTs)
@@ -201,7 +193,7 @@ func (c *Cluster) majorityWithout(h Host) string {
 		return fmt.Sprintf("the MDT's group would have no majority: %d of %d voters would remain. Add replicas on other hosts", remaining, voters)
 	}
 	return fmt.Sprintf("the MDT's group would have no majority: %d of %d voters would remain. Down or not caught up: %s; see lctl replica_status",
-		remaining, voters, nameSome(unsound))
+		remaining, voters, phrase.Some(6, unsound))
 }
 
 // Successor is the replica that should lead in place of one on the host. It is empty if the leader is elsewhere, or no other can lead.
@@ -263,7 +255,7 @@ func (c *Cluster) ObstaclesToRestart(h Host) []string {
 		return nil
 	}
 	slices.Sort(running)
-	return []string{"not restarted yet: " + nameSome(running)}
+	return []string{"not restarted yet: " + phrase.Some(6, running)}
 }
 
 // ObstaclesSince names the OSTs that have gone down since an earlier look. A count of files that has begun before does not know of them.
@@ -281,7 +273,7 @@ func (c *Cluster) ObstaclesSince(before *Cluster) []string {
 	if len(gone) == 0 {
 		return nil
 	}
-	return []string{nameSome(gone) + " went down during the check: ask again"}
+	return []string{phrase.Some(6, gone) + " went down during the check: ask again"}
 }
 
 // ObstaclesToReturn says why a host is not back in full.
@@ -305,7 +297,7 @@ func (c *Cluster) ObstaclesToReturn(h Host, copies *redundancy.Status, files Fil
 	healable := copies.DegradedFiles - min(copies.DegradedFiles, copies.UnplacedFiles+copies.StuckFiles)
 	switch {
 	case len(down) > 0:
-		return append(obstacles, "not up yet: "+nameSome(down))
+		return append(obstacles, "not up yet: "+phrase.Some(6, down))
 	case !copies.Counted:
 		return append(obstacles, "the MDT is counting the copies of all files")
 	case healable > 0:

@@ -53,3 +53,11 @@ func Owner(id uint32, name string) string {
 	}
 	return fmt.Sprintf("%d (%s)", id, Printable(name))
 }
+
+// Some lists so many of the names, and says how many more there are.
+func Some(named int, names []string) string {
+	if over := len(names) - named; over > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:named], ", "), over)
+	}
+	return strings.Join(names, ", ")
+}
