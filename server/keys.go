@@ -29,7 +29,7 @@ func (m *mds) obeyAboutKeys(ctx context.Context, q *auth.Order) (out auth.Outcom
 	defer m.rotation.Unlock()
 	switch q.Verb {
 	case auth.VerbRotate:
-		err = m.rotate()
+		err = m.rotate(ctx)
 	case auth.VerbRetire:
 		out.Untold, err = m.retire(ctx, q.Force)
 	}
@@ -40,7 +40,9 @@ func (m *mds) obeyAboutKeys(ctx context.Context, q *auth.Order) (out auth.Outcom
 func (m *mds) keyStatus() *auth.KeyStatus {
 	k := m.authority.KeyStatus()
 	k.Replicas = []string{}
+	k.Mounts = []string{}
 	if k.Rotating {
+		k.Mounts = append(k.Mounts, m.mdt.MountsBefore(k.Generation)...)
 		k.Replicas = append(k.Replicas, m.replicasBehind(m.authority.Stage())...)
 	}
 	return k
@@ -60,7 +62,7 @@ func (m *mds) replicasBehind(stage auth.Stage) (names []string) {
 	return names
 }
 
-func (m *mds) rotate() error {
+func (m *mds) rotate(ctx context.Context) error {
 	if m.groupFormat() < formatRotation {
 		return status.Errorf(status.Refused, "this needs every replica to be upgraded and up once: see lctl replica_status")
 	}
@@ -71,8 +73,59 @@ func (m *mds) rotate() error {
 	if err := m.authority.Rotate(m.lifetime.ctx, *m.n.nodemaps.guard.Key()); err != nil {
 		return err
 	}
+	if len(m.awaitServers(ctx)) > 0 {
+		return nil // retire takes the next step.
+	}
+	return m.signWithNewKey()
+}
+
+// awaitServers announces the keys, and returns the targets whose servers have not confirmed them in time.
+func (m *mds) awaitServers(ctx context.Context) []string {
+	version := m.announceKeys()
+	return m.await(ctx, announceTime, func() []string { return m.mgs.Unconfirmed(version) })
+}
+
+// await waits up to limit until lagging names nobody, and returns whom it has named last.
+func (m *mds) await(ctx context.Context, limit time.Duration, lagging func() []string) []string {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		if names := lagging(); len(names) == 0 || ctx.Err() != nil || m.lifetime.ctx.Err() != nil {
+			return names
+		}
+		<-tick.C
+	}
+}
+
+// signWithNewKey makes the mounts reissue what they hold. An OST that lacks the new key would take its capabilities for forged.
+func (m *mds) signWithNewKey() error {
+	if err := m.authority.SignWithNewKey(m.lifetime.ctx); err != nil {
+		return err
+	}
 	m.announceKeys()
 	return nil
+}
+
+// awaitReissue returns nil when no mount needs the old key of capabilities. With force it gives the mounts their time, and does not insist.
+func (m *mds) awaitReissue(ctx context.Context, force bool) error {
+	generation := m.authority.Stage().Generation()
+	if m.n.nodemaps.guard.Keys().Generation < generation {
+		if targets := m.awaitServers(ctx); len(targets) > 0 && !force {
+			return status.Errorf(status.Again,
+				"these targets have not confirmed the new keys: %s. One that is down must be started or removed, or needs --force", phrase.Some(6, targets))
+		}
+		if err := m.signWithNewKey(); err != nil {
+			return err
+		}
+	}
+	mounts := m.await(ctx, announceTime, func() []string { return m.mdt.MountsBefore(generation) })
+	if len(mounts) > 0 && !force {
+		return status.Errorf(status.Again,
+			"these mounts still need the old keys: %s. One of release 0.2.0 must be unmounted, or needs --force", phrase.Printable(phrase.Some(6, mounts)))
+	}
+	return ctx.Err()
 }
 
 // retire returns the targets and the replicas that have not confirmed. It may be repeated.
@@ -87,33 +140,33 @@ func (m *mds) retire(ctx context.Context, force bool) (untold []string, err erro
 		return nil, status.Errorf(status.Again,
 			"these nodes lack a new certificate: %s. One that is off must be started or revoked, or needs --force", phrase.Some(6, k.Nodes))
 	}
+	if m.authority.Stage().Rotating() {
+		if err := m.awaitReissue(ctx, force); err != nil {
+			return nil, err
+		}
+	}
 	if err := m.authority.Retire(m.lifetime.ctx, m.n.nodemaps.guard.NowNsec()); err != nil {
 		return nil, err
 	}
-	m.announceKeys()
+	version := m.announceKeys()
 	// The servers confirm once they have connected and registered anew.
-	limited, cancel := context.WithTimeout(ctx, announceTime+3*reportEvery)
-	defer cancel()
-	defer context.AfterFunc(m.lifetime.ctx, cancel)()
-	untold = m.mgs.AwaitServers(limited)
-	for len(m.replicasBehind(m.authority.Stage())) > 0 && limited.Err() == nil {
-		time.Sleep(50 * time.Millisecond)
-	}
+	untold = m.await(ctx, announceTime+3*reportEvery, func() []string {
+		return append(m.mgs.Unconfirmed(version), m.replicasBehind(m.authority.Stage())...)
+	})
 	if m.lifetime.ctx.Err() != nil {
 		return nil, errLeaderChanged
 	}
-	return append(untold, m.replicasBehind(m.authority.Stage())...), nil
+	return untold, nil
 }
 
-// announceKeys puts the authority's keys in force here, and has the MGS tell them. Precondition: they are on disk.
-func (m *mds) announceKeys() {
+// announceKeys puts the authority's keys in force here, has the MGS tell them, and returns the version of that configuration.
+// Precondition: a rotation has begun, and the keys are on disk.
+func (m *mds) announceKeys() uint64 {
 	k := m.authority.Keys()
-	if k == nil {
-		return
-	}
 	m.n.takeSecret(m.authority.Secret())
-	m.mgs.SetKeys(k.Authorities, k.Permits)
+	version := m.mgs.SetKeys(k.Authorities, k.Permits)
 	rpc.Learn(m.n.net, m.mgs.Config())
+	return version
 }
 
 // takeSecret has a process of home issue its credentials with a later secret, at once. Before becomeHome it does nothing.

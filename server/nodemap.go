@@ -29,7 +29,7 @@ func (m *nodemaps) apply(c *wirepb.Config) error {
 		return fmt.Errorf("the nodemaps of the MGS cannot be read; upgrade this server: %w", err)
 	}
 	if len(c.CapabilityKey) == len(permit.Key{}) {
-		keys := permit.Keys{Signing: permit.Key(c.CapabilityKey)}
+		keys := permit.Keys{Signing: permit.Key(c.CapabilityKey), Generation: c.SigningGeneration}
 		for _, other := range c.OtherKeys {
 			if len(other.Key) == len(permit.Key{}) {
 				keys.Others = append(keys.Others, permit.OtherKey{Key: permit.Key(other.Key), RetiredNsec: other.RetiredNsec})

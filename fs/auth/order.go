@@ -35,7 +35,7 @@ type Order struct {
 	Roles rpc.Roles     `json:"roles,omitempty"`
 	TTL   time.Duration `json:"ttl,omitempty"`
 	Root  bool          `json:"root,omitempty"`
-	// Force retires the old keys although nodes lack the new ones.
+	// Force retires the old keys although nodes or mounts lack the new ones.
 	Force bool `json:"force,omitempty"`
 	// By names who gives the order. The process that receives it fills this in.
 	By string `json:"by,omitempty"`
@@ -62,6 +62,8 @@ type KeyStatus struct {
 	// Replicas are not known to have stored the new keys, and Nodes have no certificate from them.
 	Replicas []string `json:"replicas_behind"`
 	Nodes    []string `json:"nodes_behind"`
+	// Mounts may still need what the old key of capabilities has signed. It is empty unless Rotating.
+	Mounts []string `json:"mounts_behind"`
 }
 
 // ListedToken is a token without its secret.

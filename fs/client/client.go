@@ -134,6 +134,7 @@ func newClient(o Options, mdts *lmv.Table) *Client {
 	o.Data.SetCopies(newCopies(c))
 	c.atimes = newPendingAtimes()
 	c.inodes.init()
+	o.Data.SetPermits(c.inodes.permits)
 	c.meta = metacache.New(metacache.Options{
 		MDTs: mdts, NamesMax: o.NamesMax, LargeTables: o.LargeTables, InUse: c.inodes.inUse,
 		Deferred: func(f fid.FID) bool { return c.deferrer().Holds(f) },

@@ -3,7 +3,9 @@ package client
 import (
 	"time"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/permit"
 )
 
 // refreshEvery is how often the capabilities of files in use are looked at: a small part of their usual lifetime.
@@ -30,6 +32,21 @@ func (c *Client) permit(e *mdc.Entry) {
 		in.permit(e)
 		c.put(in)
 	}
+}
+
+// permits returns the capabilities of a file, or nil if the mount has no data of it.
+func (t *table) permits(f fid.FID) *permit.Ring {
+	s := t.shard(f.Ino())
+	s.mu.Lock()
+	in := s.m[f.Ino()]
+	s.mu.Unlock()
+	if in == nil {
+		return nil
+	}
+	if file := in.data(); file != nil {
+		return file.Permits()
+	}
+	return nil
 }
 
 // refreshLoop renews capabilities ahead of need until the client ends, so that they last while an MDS is started again.

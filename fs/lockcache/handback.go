@@ -23,6 +23,9 @@ type Keeper interface {
 // Permitted is the Data of a lock that is handed back with the capability that it was granted for.
 type Permitted interface{ Capability() []byte }
 
+// Reissuer is an Owner that may have a capability of a later key than a Permitted has. Reissued returns the one to show, and must not wait.
+type Reissuer interface{ Reissued(p Permitted) []byte }
+
 // dropAll takes all locks out of the mirror and returns them. If the target is recovering, those stay that the owner keeps.
 func (c *Cache) dropAll(recovering bool) []ldlm.LockInfo {
 	keeper, _ := c.o.Owner.(Keeper)
@@ -85,6 +88,9 @@ func (c *Cache) handBackLock(ctx context.Context, im Import, l *ldlm.LockInfo) {
 	wire.PutEnqueue(&m, &ldlm.Request{Res: l.Res, Mode: d.Mode, Bits: d.Bits, Extent: d.Extent, GID: d.GID, Flags: ldlm.Replay}, l.Handle)
 	if p, ok := l.Data.(Permitted); ok {
 		m.Capability = p.Capability()
+		if owner, ok := c.o.Owner.(Reissuer); ok && len(m.Capability) > 0 {
+			m.Capability = owner.Reissued(p)
+		}
 	}
 	c.handing.Store(l.Handle, nil)
 	defer c.handing.Delete(l.Handle)

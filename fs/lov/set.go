@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/dom"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/osc"
@@ -45,6 +46,10 @@ type Set struct {
 	spread   uint16        // random, so that clients begin their reads on different copies
 	limits   atomic.Pointer[ReadAhead]
 	ahead    readAheadStats
+
+	// permitsOf and reissued are set by SetPermits and SetReissued.
+	permitsOf atomic.Pointer[func(fid.FID) *permit.Ring]
+	reissued  atomic.Pointer[map[fid.FID][]byte]
 
 	// running counts calls that go on although their caller was interrupted.
 	running sync.WaitGroup

@@ -22,12 +22,14 @@ type opens struct {
 	handles map[uint64]opened // guarded by mu
 	// cuts are the files that a truncate has made this client a writer of, until a last report follows it. guarded by mu
 	cuts map[fid.FID]Mark
-	// evicted says that the MDT has dropped this client once: marks of writers may be of before. guarded by mu
-	evicted bool
+	// evictions counts the times that the MDT has dropped this client: marks of writers may be of before. guarded by mu
+	evictions int
 	// closing are the files of the reports on their way that end this client's part as a writer. guarded by mu
 	closing []Mark
 	// recoveries counts what was handed back. guarded by mu
 	recoveries int
+	// reissued takes the place of the tickets that came with the replies. guarded by mu
+	reissued reissued
 }
 
 type opened struct {
@@ -51,7 +53,8 @@ func (m *MDC) Evicted() {
 	m.opens.mu.Lock()
 	defer m.opens.mu.Unlock()
 	m.opens.init()
-	m.opens.evicted = true
+	m.opens.reissued = reissued{}
+	m.opens.evictions++
 }
 
 // lapsed reports whether p may be a writer's mark from before an eviction. Its refusal says nothing of newer opens and truncates of the
@@ -60,7 +63,7 @@ func (o *opens) lapsed(f fid.FID, p *wirepb.Reopen) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	cut, ok := o.cuts[f]
-	return o.evicted && p.Handle == 0 && (!ok || cut.Ticket != p.Ticket)
+	return o.evictions > 0 && p.Handle == 0 && (!ok || cut.Ticket != p.Ticket)
 }
 
 // answered is Request.Answered of what may open or truncate: that is noted.
@@ -197,7 +200,7 @@ func (m *MDC) Restore(ctx context.Context, v *rpc.Recovery, writers []Mark, refu
 	m.log.Info("opens are handed back to the MDT", "opens", m.Opens(), "entries", len(list))
 	for batch := range slices.Chunk(list, reopenBatch) {
 		p := &wirepb.ReopenReply{}
-		if err := v.Do(ctx, &rpc.Request{Op: wire.OpReopen, Body: &wirepb.ReopenRequest{Opens: batch}, Reply: p}); err != nil {
+		if err := v.Do(ctx, &rpc.Request{Op: wire.OpReopen, Body: &wirepb.ReopenRequest{Opens: m.opens.lastReissue().applyTo(batch)}, Reply: p}); err != nil {
 			return fmt.Errorf("mdc: handing %d opens back: %w", len(batch), err)
 		}
 		if len(p.Status) != len(batch) && len(p.Status) != 0 {

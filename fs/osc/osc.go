@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/lockcache"
+	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
@@ -63,6 +64,8 @@ type Options struct {
 	Replayed func(files []fid.FID)
 	// Lost hears of each object whose answered changes the OST may have lost, and does not take back. It must not wait. It may be nil.
 	Lost func()
+	// WriteCapability finds the capability of the newest key for a recovery, or nil. It must not wait. It may be nil.
+	WriteCapability func(file fid.FID, o permit.Object) []byte
 	// Neighbours lists the OSCs of the other OSTs that the same server has. It may be nil.
 	Neighbours func() []*OSC
 	// Log may be nil.

@@ -3,10 +3,12 @@ package osc
 import (
 	"context"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lockcache"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
@@ -49,6 +51,46 @@ func (o *Object) do(ctx context.Context, r *rpc.Request) error {
 
 // Capability implements lockcache.Permitted.
 func (v *cover) Capability() []byte { return v.capability }
+
+// Reissued implements lockcache.Reissuer. A lock outlives the open that it was granted for, and may serve a later one.
+func (w owner) Reissued(p lockcache.Permitted) []byte {
+	v := p.(*cover)
+	capability := v.capability
+	for _, o := range w.c.live.find(v.id, nil, nil) { // Their file may be closed.
+		capability = permit.OfLaterKey(capability, o.permits.Show(&o.slot, o.permitName(), permit.Write))
+	}
+	return w.c.o.reissued(v.home.Load().file, v.id, capability)
+}
+
+// reissued returns what a recovery shows to write an object: older, unless the mount has a capability of a later key.
+func (o *Options) reissued(file fid.FID, id fid.ObjectID, older []byte) []byte {
+	if o.WriteCapability == nil {
+		return older
+	}
+	return permit.OfLaterKey(older, o.WriteCapability(file, permit.Object{OST: uint32(o.Index), ID: id}))
+}
+
+// encodeChange is encode for the replay of a kept change without bulk, with a capability of the newest key.
+func (k *kept) encodeChange(b []byte) []byte {
+	var m interface {
+		rpc.Message
+		GetObject() *wirepb.Object
+	}
+	switch k.op {
+	case wire.OpPunch:
+		m = new(wirepb.PunchRequest)
+	case wire.OpFallocate:
+		m = new(wirepb.FallocateRequest)
+	default:
+		return append(b[:0], k.body...)
+	}
+	if err := m.UnmarshalVT(k.body); err != nil {
+		panic(err) // keepChange has encoded it.
+	}
+	id := m.GetObject()
+	id.Capability = k.obj.osc.o.reissued(k.obj.file, k.obj.id, id.Capability)
+	return encode(b, m)
+}
 
 // acquire asks for the lock of v, with a capability if it allows writing.
 func (o *Object) acquire(ctx context.Context, v *cover, r *lockcache.Request) (g lockcache.Grant, err error) {

@@ -139,14 +139,14 @@ func (c *OSC) fillReplay(q *rpc.Replay, k *kept) (n int) {
 			Uid: k.owner.UID, Gid: k.owner.GID, Project: k.owner.Project,
 		}
 		place(&m, k.pages)
-		id.Capability = k.obj.permits.Show(&k.obj.slot, k.obj.permitName(), permit.Write)
+		id.Capability = c.o.reissued(k.obj.file, k.obj.id, k.obj.permits.Show(&k.obj.slot, k.obj.permitName(), permit.Write))
 		body = encode(body, &m)
 		for _, p := range k.pages {
 			q.Bulk = append(q.Bulk, p.bytes(p.start, p.end))
 			n += int(p.end - p.start)
 		}
 	} else {
-		body = append(body, k.body...)
+		body = k.encodeChange(body)
 	}
 	q.Msg.Op, q.Msg.Transno, q.Msg.Request = uint32(k.op), k.transno, body
 	return n

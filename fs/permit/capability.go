@@ -25,7 +25,7 @@ type Object struct {
 
 // Capability is a permit for one object. Encoded it has Size bytes, big-endian:
 //
-//	 0  1  version (1)
+//	 0  1  key number: 1 + the key's generation, modulo 256
 //	 1  1  mode
 //	 2 16  object: index of the OST (4), group (4), id (8)
 //	18 12  file: sequence (8), object id (4)
@@ -42,6 +42,8 @@ type Capability struct {
 	MadeNsec          int64
 	Lifetime          time.Duration
 	Serial            uint32
+	// Generation is the low byte of that of the key.
+	Generation uint8
 }
 
 const (
@@ -51,13 +53,12 @@ const (
 	BatchMax = 512
 
 	signedSize = 58
-	version    = 1
 )
 
 // Append adds c to b, signed for h.
 func (k *Key) Append(b []byte, h *Holder, c *Capability) []byte {
 	be, at := binary.BigEndian, len(b)
-	b = append(b, version, byte(c.Mode))
+	b = append(b, c.Generation+1, byte(c.Mode))
 	b = be.AppendUint64(be.AppendUint32(be.AppendUint32(b, c.Object.OST), c.Object.ID.Group), c.Object.ID.ID)
 	b = be.AppendUint32(be.AppendUint64(b, uint64(c.File.Seq)), c.File.OID)
 	b = be.AppendUint32(be.AppendUint32(be.AppendUint32(b, c.UID), c.GID), c.Project)
@@ -69,7 +70,7 @@ func (k *Key) Append(b []byte, h *Holder, c *Capability) []byte {
 
 // Open decodes b, which may be anything, and reports whether it is a capability that was signed with k for h. It may be old.
 func (k *Key) Open(b []byte, h *Holder) (Capability, bool) {
-	if len(b) != Size || b[0] != version {
+	if len(b) != Size {
 		return Capability{}, false
 	}
 	if sum := k.sign(forCapability, h, b[:signedSize]); subtle.ConstantTimeCompare(sum[:], b[signedSize:]) != 1 {
@@ -79,22 +80,46 @@ func (k *Key) Open(b []byte, h *Holder) (Capability, bool) {
 	return Capability{
 		Mode: Mode(b[1]), Object: objectOf(b), File: fid.FID{Seq: fid.Seq(be.Uint64(b[18:])), OID: be.Uint32(b[26:])},
 		UID: be.Uint32(b[30:]), GID: be.Uint32(b[34:]), Project: be.Uint32(b[38:]),
-		MadeNsec: int64(be.Uint64(b[42:])), Lifetime: lifetimeOf(b), Serial: be.Uint32(b[54:]),
+		MadeNsec: int64(be.Uint64(b[42:])), Lifetime: lifetimeOf(b), Serial: be.Uint32(b[54:]), Generation: b[0] - 1,
 	}, true
 }
 
-// Open is Key.Open with each of the keys, which may be nil. retiredNsec is that of the one that has signed b.
-func (k *Keys) Open(b []byte, h *Holder) (c Capability, retiredNsec int64, genuine bool) {
+// Open is Key.Open with each of the keys, which may be nil. retired says that b is genuine, and counts for nothing.
+func (k *Keys) Open(b []byte, h *Holder) (c Capability, retired, genuine bool) {
 	if k == nil {
-		return c, 0, false
+		return c, false, false
 	}
 	c, genuine = k.Signing.Open(b, h)
 	for i := len(k.Others) - 1; i >= 0 && !genuine; i-- {
-		if c, genuine = k.Others[i].Key.Open(b, h); genuine {
-			retiredNsec = k.Others[i].RetiredNsec
+		c, genuine = k.Others[i].Key.Open(b, h)
+		retired = genuine && k.Others[i].RetiredNsec != 0
+	}
+	return c, retired, genuine
+}
+
+// OfLaterKey returns the capability b if a is empty or of an earlier key, and else a.
+func OfLaterKey(a, b []byte) []byte {
+	if len(a) == 0 || isOfEarlierKey(a, b) {
+		return b
+	}
+	return a
+}
+
+func isOfEarlierKey(a, b []byte) bool { return len(a) > 0 && len(b) > 0 && int8(a[0]-b[0]) < 0 }
+
+// Allows reports whether there are capabilities, and the first one allows one of the modes m.
+func Allows(capabilities []byte, m Mode) bool {
+	return len(capabilities) >= Size && Mode(capabilities[1])&m != 0
+}
+
+// Find returns the first of some capabilities that is for o, and nil if none is.
+func Find(capabilities []byte, o Object) []byte {
+	for c := capabilities; len(c) >= Size; c = c[Size:] {
+		if objectOf(c) == o {
+			return c[:Size:Size]
 		}
 	}
-	return c, retiredNsec, genuine
+	return nil
 }
 
 // aheadMax is how far in the future a capability may have been made: an OST's word of the clock was some time on its way.

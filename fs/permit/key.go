@@ -13,10 +13,25 @@ type Key [32]byte
 // Keys are all that a server knows. Others is empty until the keys are replaced for the first time.
 type Keys struct {
 	Signing Key
-	Others  []OtherKey
+	// Generation counts the keys before Signing.
+	Generation uint32
+	Others     []OtherKey
 }
 
-// OtherKey is one that does not sign. RetiredNsec is the time of the MGS's clock at which it has ceased to, and 0 if it is about to begin.
+// Valid yields the keys whose signatures count, the one that signs first. k may be nil.
+func (k *Keys) Valid(yield func(*Key) bool) {
+	if k == nil || !yield(&k.Signing) {
+		return
+	}
+	for i := range k.Others {
+		if k.Others[i].RetiredNsec == 0 && !yield(&k.Others[i].Key) {
+			return
+		}
+	}
+}
+
+// OtherKey is one that does not sign. RetiredNsec is the time of the MGS's clock at which it was retired, and 0 while it is valid.
+// A retired key only tells a capability that must be renewed from a forged one.
 type OtherKey struct {
 	Key         Key   `json:"key"`
 	RetiredNsec int64 `json:"retired_nsec,omitempty"`

@@ -95,6 +95,28 @@ func TestRing(t *testing.T) {
 	})
 }
 
+func TestALaterKeyWins(t *testing.T) {
+	k, h, c := sample()
+	for _, generation := range []uint8{0, 254, 255} {
+		c.Generation = generation
+		earlier := k.Append(nil, h, c)
+		c.Generation++
+		later := k.Append(nil, h, c)
+		var r Ring
+		r.Take(earlier)
+		r.Take(later)
+		r.Take(earlier)
+		for name, got := range map[string][]byte{
+			"ring": r.Show(&Slot{}, c.Object, Write), "first": OfLaterKey(later, earlier), "second": OfLaterKey(earlier, later),
+			"no first": OfLaterKey(nil, later), "no second": OfLaterKey(later, nil),
+		} {
+			if !bytes.Equal(got, later) {
+				t.Errorf("after generation %d, %s: %x", generation, name, got)
+			}
+		}
+	}
+}
+
 func FuzzCapability(f *testing.F) {
 	k, h, c := sample()
 	genuine := k.Append(nil, h, c)

@@ -26,15 +26,10 @@ type batch struct {
 
 // find returns the capability for o that allows one of the modes m, nil if b has none or is nil.
 func (b *batch) find(o Object, m Mode) []byte {
-	if b == nil || Mode(b.bytes[1])&m == 0 {
+	if b == nil || !Allows(b.bytes, m) {
 		return nil
 	}
-	for c := b.bytes; len(c) >= Size; c = c[Size:] {
-		if objectOf(c) == o {
-			return c[:Size:Size]
-		}
-	}
-	return nil
+	return Find(b.bytes, o)
 }
 
 // Ring is the newest capabilities of one file. Safe for concurrent use once File and Issuer are set.
@@ -56,8 +51,12 @@ func (s *Slot) of(m Mode) *atomic.Pointer[batch] {
 	return &s.read
 }
 
-// Take keeps a copy of the capabilities of an answer, if it has any.
-func (r *Ring) Take(capabilities []byte) { r.take(capabilities) }
+// Take keeps a copy of the capabilities of an answer, if it has any. The answer may have been cached: one of an earlier key replaces no later one.
+func (r *Ring) Take(capabilities []byte) {
+	if b := r.last(); b == nil || !isOfEarlierKey(capabilities, b.bytes) {
+		r.take(capabilities)
+	}
+}
 
 func (r *Ring) take(capabilities []byte) *batch {
 	if len(capabilities) < Size {

@@ -103,6 +103,8 @@ const (
 	OpBatch
 	// OpAnnounceTruncate tells a file's other writers of a truncate (TruncateNotice, TruncateNoticeReply). It waits for their replies, and for no lock.
 	OpAnnounceTruncate
+	// OpReissue signs a client's tickets with a new key (ReissueRequest, ReissueReply). It waits for nothing.
+	OpReissue
 )
 
 // Operations of an OST.
@@ -174,7 +176,7 @@ var opNames = map[Op]string{
 	OpBlockingAST:   "ldlm_bl_callback", OpCompletionAST: "ldlm_cp_callback", OpGlimpseAST: "ldlm_gl_callback",
 	OpBlockingBatch: "ldlm_bl_batch", OpOpenAhead: "open_ahead", OpFailCopy: "fail_copy", OpMirror: "mirror", OpHeal: "heal",
 	OpTrash: "trash", OpReclaim: "reclaim", OpDelegate: "delegate", OpBatch: "batch", OpRecall: "writeback_recall",
-	OpProve: "prove", OpAnnounceTruncate: "announce_truncate", OpTruncateNotice: "truncate_notice",
+	OpProve: "prove", OpAnnounceTruncate: "announce_truncate", OpTruncateNotice: "truncate_notice", OpReissue: "reissue",
 }
 
 // Known reports whether the operation is one of this version.

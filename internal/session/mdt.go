@@ -33,6 +33,7 @@ type mdtLink struct {
 	locks  *lockcache.Cache
 	owner  client.Owner
 	mdc    *mdc.MDC
+	keys   *reissuer
 
 	// client is nil until attach. writeBack is also nil without that option.
 	client    atomic.Pointer[client.Client]
@@ -64,7 +65,7 @@ func newMDTLink(d dialer, c *wirepb.Config, lease func() time.Time) (*mdtLink, e
 	if t == nil {
 		return nil, errors.New("the file system has no MDT yet: start one (strake --role=mds)")
 	}
-	l := &mdtLink{dialer: d, name: string(t.Name)}
+	l := &mdtLink{dialer: d, name: string(t.Name), keys: newReissuer()}
 	o := d.importOptions(l.name, l.addresses(c, t))
 	o.Features = mdtFeatures
 	o.Replay = true
@@ -125,6 +126,7 @@ func (l *mdtLink) apply(c *wirepb.Config) {
 	l.imp.SetReplicas(c)
 	l.imp.SetAddresses(l.addresses(c, t))
 	l.imp.NewInstance(t.Instance)
+	l.keys.follow(c.SigningGeneration)
 }
 
 // has reports whether the MDT stated a feature at the last connect.
@@ -150,6 +152,7 @@ func (l *mdtLink) connected(r *wirepb.ConnectReply) {
 		c.Evicted()
 	}
 	l.locks.Connected(r)
+	l.keys.connected(evicted)
 }
 
 // restore hands delegations, opens, the locks of their data and applications' locks back to an MDT that has restarted.

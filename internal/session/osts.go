@@ -208,6 +208,8 @@ func (s *ostSet) newOST(t *wirepb.Target, addresses []string) (*ost, error) {
 		MaxInFlight: ostInFlight,
 		Neighbours:  func() []*osc.OSC { return s.neighboursOf(o) },
 		Log:         s.log, Stats: options.Stats,
+
+		WriteCapability: s.data.WriteCapability,
 	})
 	o.idleTimeout.Store(int64(defaultIdleTimeout))
 	options.Stats.Number("osc."+stats.Element(o.osc.Name())+"-osc.idle_timeout",

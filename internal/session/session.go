@@ -128,6 +128,7 @@ func (s *Session) start(ctx context.Context) error {
 	})
 	s.writeBack = s.newWriteBack()
 	s.mdt.attach(s.client, s.writeBack)
+	s.mdt.keys.start(s.mdt.mdc, s.osts.data, s.o.Log)
 	return nil
 }
 
@@ -172,7 +173,7 @@ func (s *Session) newWriteBack() *writeback.Cache {
 	}
 	return writeback.New(writeback.Options{
 		Client: s.client, Import: s.mdt.imp, Locks: s.mdt.locks, Trusted: s.mdt.trusts, Timeout: s.o.RetryLimit,
-		Log: s.o.Log, Stats: s.o.Stats, StatsPrefix: s.StatsPrefix(),
+		SeqTicket: s.mdt.mdc.SeqTicket, Log: s.o.Log, Stats: s.o.Stats, StatsPrefix: s.StatsPrefix(),
 	})
 }
 
@@ -225,6 +226,9 @@ func (s *Session) Abandon(ctx context.Context) {
 // Close writes back what is deferred or dirty, and disconnects, within ctx. It is called once.
 func (s *Session) Close(ctx context.Context) error {
 	s.beginStop()
+	if s.mdt != nil {
+		s.mdt.keys.stop()
+	}
 	var errs []error
 	if err := s.uncommitted.Load(); err != nil {
 		errs = append(errs, *err)

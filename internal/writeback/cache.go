@@ -27,6 +27,8 @@ type Options struct {
 	Locks  *lockcache.Cache
 	// Trusted is that of client.Options.
 	Trusted func() bool
+	// SeqTicket is mdc.MDC.SeqTicket. It may be nil.
+	SeqTicket func(seq fid.Seq, older uint64) uint64
 	// Timeout bounds a call's wait for the MDT; 0 is for ever. What has been deferred is never given up.
 	Timeout time.Duration
 	Log     *slog.Logger

@@ -182,7 +182,12 @@ func (c *Cache) Restore(ctx context.Context, v *rpc.Recovery) error {
 	r.epoch++
 	q := &wirepb.DelegateRequest{Restore: true, Floor: r.floor}
 	for _, seq := range slices.Sorted(maps.Keys(r.tickets)) {
-		q.Seqs, q.Tickets = append(q.Seqs, uint64(seq)), append(q.Tickets, r.tickets[seq])
+		ticket := r.tickets[seq]
+		if c.o.SeqTicket != nil {
+			ticket = c.o.SeqTicket(seq, ticket)
+		}
+		q.Seqs = append(q.Seqs, uint64(seq))
+		q.Tickets = append(q.Tickets, ticket)
 	}
 	for key := range r.terms {
 		if c.log.len() > 0 {

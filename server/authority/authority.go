@@ -16,7 +16,6 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/env"
-	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
@@ -74,7 +73,7 @@ type Authority struct {
 	nodes   map[uint64]*node  // replaced, never changed; guarded by mu
 	revoked []uint64          // replaced whole; guarded by mu
 	// formerKeys are those of capabilities, the oldest first. It is replaced whole; guarded by mu
-	formerKeys []permit.OtherKey
+	formerKeys []formerKey
 }
 
 // token is what a token allows.

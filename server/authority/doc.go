@@ -13,7 +13,7 @@
 // Stored in the table of the MGS, so that a backup of the MDT holds it all:
 //
 //	"Ak"                     the signer, as auth.Signer.Bytes draws it
-//	"Ac"                     the former keys of capabilities, JSON of []permit.OtherKey
+//	"Ac"                     the former keys of capabilities, JSON of []formerKey
 //	"Al"                     the lifetime of certificates, as time.Duration prints it
 //	"At" digest(64 hex)      a token, JSON of type token: its secret is not stored
 //	"An" number(16 hex)      a node, JSON of type node

@@ -13,11 +13,17 @@ import (
 
 const (
 	keyFormerKeys = Prefix + "c"
-	// formerKeysMax bounds the former keys of capabilities. A mount that is older than all of them loses its open files in a recovery.
+	// formerKeysMax bounds the former keys of capabilities. What an older one has signed is taken for forged.
 	formerKeysMax = 32
 	// nodeKeysMax bounds the public keys that are recorded of a node. Processes that share a credential renew it each by itself.
 	nodeKeysMax = 8
 )
+
+// formerKey is a key of capabilities that a rotation replaces. Signs says that it still does: the new one must not before every OST knows it.
+type formerKey struct {
+	permit.OtherKey
+	Signs bool `json:"signs,omitempty"`
+}
 
 // Keys is what the other servers and the clients must know of rotations.
 type Keys struct {
@@ -34,13 +40,15 @@ func (a *Authority) Keys() *Keys {
 	if s.Stage() == 0 {
 		return nil
 	}
-	k := &Keys{s.Authorities(), permit.Keys{Signing: s.Derive("strake capabilities"), Others: slices.Clone(a.formerKeys)}}
-	// The new key signs only from the retirement on, when every OST knows it. Until then it has the place of the last former key, which signs.
-	if others := k.Permits.Others; s.Stage().Rotating() && len(others) > 0 {
-		last := &others[len(others)-1]
-		k.Permits.Signing, last.Key = last.Key, k.Permits.Signing
+	k := permit.Keys{Signing: s.Derive("strake capabilities"), Generation: s.Stage().Generation()}
+	for _, former := range a.formerKeys {
+		if former.Signs {
+			k.Signing, former.Key = former.Key, k.Signing
+			k.Generation--
+		}
+		k.Others = append(k.Others, former.OtherKey)
 	}
-	return k
+	return &Keys{s.Authorities(), k}
 }
 
 // Stage says how far the rotations are.
@@ -57,8 +65,20 @@ func (a *Authority) Rotate(ctx context.Context, signing permit.Key) error {
 		if err != nil {
 			return nil, err
 		}
-		former := append(slices.Clone(a.formerKeys), permit.OtherKey{Key: signing})
+		former := append(slices.Clone(a.formerKeys), formerKey{OtherKey: permit.OtherKey{Key: signing}, Signs: true})
 		return edits{keySigner: next.Bytes(), keyFormerKeys: encode(former[max(len(former)-formerKeysMax, 0):])}, nil
+	})
+}
+
+// SignWithNewKey has the new key of capabilities sign, while the one before stays valid. It waits for the disk. The caller tells the other nodes.
+func (a *Authority) SignWithNewKey(ctx context.Context) error {
+	return a.change(ctx, func(time.Time) (edits, error) {
+		former := slices.Clone(a.formerKeys)
+		if len(former) == 0 {
+			return nil, nil
+		}
+		former[len(former)-1].Signs = false
+		return edits{keyFormerKeys: encode(former)}, nil
 	})
 }
 
@@ -71,6 +91,7 @@ func (a *Authority) Retire(ctx context.Context, nowNsec int64) error {
 		}
 		former := slices.Clone(a.formerKeys)
 		if len(former) > 0 {
+			former[len(former)-1].Signs = false
 			former[len(former)-1].RetiredNsec = nowNsec
 		}
 		return edits{keySigner: a.signer.Load().Settled().Bytes(), keyFormerKeys: encode(former)}, nil

@@ -67,9 +67,15 @@ func TestANewKeyOfCapabilitiesIsKnownBeforeItSigns(t *testing.T) {
 	o, old := newOffice(t), permit.Key{1}
 	must(0, o.Rotate(t.Context(), old))
 	during := o.Keys().Permits
+	must(0, o.SignWithNewKey(t.Context()))
+	o.crash()
+	both := o.Keys().Permits
 	must(0, o.Retire(t.Context(), 5))
 	after := o.Keys().Permits
-	if during.Signing != old || !slices.Equal(during.Others, []permit.OtherKey{{Key: after.Signing}}) {
+	if both.Signing != after.Signing || both.Generation != 1 || !slices.Equal(both.Others, []permit.OtherKey{{Key: old}}) {
+		t.Errorf("while the mounts reissue: %v", both)
+	}
+	if during.Signing != old || during.Generation != 0 || !slices.Equal(during.Others, []permit.OtherKey{{Key: after.Signing}}) {
 		t.Errorf("during the rotation: %v", during)
 	}
 	if after.Signing == old || !slices.Equal(after.Others, []permit.OtherKey{{Key: old, RetiredNsec: 5}}) {

@@ -61,6 +61,9 @@ type export struct {
 	// holder is nil until the client asks for a delegation. keptSeq is the delegated sequence in use, and guarded by mu.
 	holder  atomic.Pointer[inodeHolder]
 	keptSeq *seqUse
+	// reissue is the list that the client is fetching, or nil. keyGeneration is the oldest whose key it needs, as it has told this start.
+	reissue       atomic.Pointer[reissueList]
+	keyGeneration atomic.Uint32
 	// batchRefused says that the replay of a batch has failed.
 	batchRefused atomic.Bool
 	// programs is the MDT's, and hears of every handle.

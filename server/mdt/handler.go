@@ -431,6 +431,8 @@ func (q *request) serve() error {
 		return q.sync()
 	case wire.OpPermit:
 		return q.renew()
+	case wire.OpReissue:
+		return q.guard.reissue(q.c)
 	case wire.OpAnnounceTruncate:
 		return announceTruncate(q)
 	case wire.OpDelegate:

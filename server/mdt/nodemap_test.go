@@ -322,3 +322,68 @@ func TestSealIsOfOneStart(t *testing.T) {
 	got(k.recover())(t)
 	cl.wantData(f, []byte("yyy"))
 }
+
+// rotate has a second key sign. The first one is retired now, or else stays valid.
+func (c *cluster) rotate(retired bool) {
+	first := permit.OtherKey{Key: permit.Key{1}}
+	if retired {
+		first.RetiredNsec = c.guard.NowNsec()
+	}
+	c.guard.SetKeys(permit.Keys{Signing: permit.Key{2}, Generation: 1, Others: []permit.OtherKey{first}})
+}
+
+func TestRecoveryAdmitsNothingOfARetiredKey(t *testing.T) {
+	for name, retired := range map[string]bool{"replaced": false, "retired": true} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, guarded, windowed)
+			c.policy(nodemap.Policy{Admin: true, Trusted: true})
+			cl := c.certified(1).keeper()
+			f := cl.must(rootFID, "f", reg|0o600)
+			wantKind(t, "sync", cl.do(wire.OpSync, &wirepb.SyncRequest{All: true}, nil), status.OK)
+			open := got(cl.open(root, f, posix.ORdonly))(t)
+			cl.must(rootFID, "sealed", reg|0o600)
+			cl.keeps.opens = []*wirepb.Reopen{{Seq: uint64(f.Seq), Oid: f.OID, Handle: open.Handle, Ticket: open.Ticket}}
+			c.rotate(retired)
+			c.restart(true)
+			got(cl.keeps.recover())(t)
+			if refused := cl.allowed(f) == 0; refused != retired {
+				t.Errorf("the ticket is refused: %v", refused)
+			}
+			if _, err := cl.lookup(root, rootFID, "sealed"); (err != nil) != retired {
+				t.Errorf("the replayed create: %v", err)
+			}
+		})
+	}
+}
+
+// A reissue goes by what the MDT has granted, and its tickets outlast the key before.
+func TestReissue(t *testing.T) {
+	c := newCluster(t, guarded, windowed)
+	c.policy(nodemap.Policy{Admin: true, Trusted: true})
+	cl := c.certified(1).keeper()
+	f, closed := cl.must(rootFID, "f", reg|0o600), cl.must(rootFID, "closed", reg|0o600)
+	open := got(cl.open(root, f, posix.ORdonly))(t)
+	wantKind(t, "close", cl.closeFile(closed, got(cl.open(root, closed, posix.ORdonly))(t).Handle, nil), status.OK)
+	c.rotate(false)
+	var r wirepb.ReissueReply
+	wantKind(t, "no list", cl.do(wire.OpReissue, &wirepb.ReissueRequest{From: 1}, &r), status.Stale)
+	wantKind(t, "list", cl.do(wire.OpReissue, &wirepb.ReissueRequest{}, &r), status.OK)
+	if len(r.Tickets) != 1 || r.Tickets[0].Oid != f.OID || r.More || r.Generation != 1 {
+		t.Fatalf("reissued: %v", &r)
+	}
+	wantKind(t, "behind the list", cl.do(wire.OpReissue, &wirepb.ReissueRequest{From: 2}, nil), status.Stale)
+	if lagging := c.h.MountsBefore(1); len(lagging) != 1 {
+		t.Errorf("before the confirmation these lag: %q", lagging)
+	}
+	wantKind(t, "confirmation", cl.do(wire.OpReissue, &wirepb.ReissueRequest{Done: 9}, nil), status.OK)
+	if len(c.h.MountsBefore(1)) != 0 || len(c.h.MountsBefore(2)) != 1 {
+		t.Error("the confirmation does not count for exactly the key that signs")
+	}
+	wantKind(t, "sync", cl.do(wire.OpSync, &wirepb.SyncRequest{All: true}, nil), status.OK)
+	c.rotate(true)
+	cl.keeps.opens = []*wirepb.Reopen{{Seq: uint64(f.Seq), Oid: f.OID, Handle: open.Handle, Ticket: r.Tickets[0].Ticket}}
+	c.restart(true)
+	if back := got(cl.keeps.recover())(t); cl.allowed(f) != permit.Read {
+		t.Errorf("the open is not taken back: %v", back.Status)
+	}
+}

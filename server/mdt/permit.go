@@ -60,7 +60,8 @@ func (g *guard) signs() bool {
 }
 
 // capabilities are for the objects of n, if the client holds it: the batch that has an object, or the first one for the zero Object.
-func (g *guard) capabilities(n *record.Inode, of permit.Object) []byte {
+// skip selects a batch after that one.
+func (g *guard) capabilities(n *record.Inode, of permit.Object, skip uint32) []byte {
 	l, keys := &g.signed, g.h.o.Guard
 	mode := g.xs.holds(n.FID)
 	if mode == 0 || l.Decode(n.Layout) != nil || !l.HasObjects() { // The client finds a damaged layout too.
@@ -70,14 +71,18 @@ func (g *guard) capabilities(n *record.Inode, of permit.Object) []byte {
 	for s := range l.Objects {
 		g.objects = append(g.objects, permit.Object{OST: uint32(s.OST), ID: s.Object})
 	}
-	first := max(slices.Index(g.objects, of), 0) / permit.BatchMax * permit.BatchMax
+	first := (max(slices.Index(g.objects, of), 0)/permit.BatchMax + int(skip)) * permit.BatchMax
+	if first >= len(g.objects) {
+		return nil
+	}
 	batch := g.objects[first:min(first+permit.BatchMax, len(g.objects))]
 	t := keys.Table()
+	signer := keys.Keys()
 	c := permit.Capability{Mode: mode, File: n.FID, UID: n.UID, GID: n.GID, Project: n.ProjID,
-		MadeNsec: keys.NowNsec(), Lifetime: time.Duration(t.LifetimeSec) * time.Second, Serial: t.Serial}
+		MadeNsec: keys.NowNsec(), Lifetime: time.Duration(t.LifetimeSec) * time.Second, Serial: t.Serial, Generation: uint8(signer.Generation)}
 	b := g.txn.Env.Alloc(len(batch) * permit.Size)[:0]
 	for _, c.Object = range batch {
-		b = keys.Key().Append(b, &g.member.Holder, &c)
+		b = signer.Signing.Append(b, &g.member.Holder, &c)
 	}
 	return b
 }
@@ -96,11 +101,11 @@ func (q *request) renew() error {
 	if err := q.op.Txn.Get(f, &q.child); err != nil {
 		return err
 	}
-	r.Capabilities = q.guard.capabilities(&q.child, permit.Object{OST: m.Ost, ID: fid.ObjectID{Group: m.Group, ID: m.Id}})
+	r.Capabilities = q.guard.capabilities(&q.child, permit.Object{OST: m.Ost, ID: fid.ObjectID{Group: m.Group, ID: m.Id}}, m.Skip)
 	return nil
 }
 
-// ticket completes the answer to an open or a truncate of f.
+// ticket completes the answer to an open or a truncate of f. Precondition: the export holds f, so that a reissue cannot miss it.
 func (g *guard) ticket(r *wirepb.EntryReply, f fid.FID, m permit.Mode) {
 	if g.signs() {
 		r.Ticket, r.Squashed = g.h.o.Guard.Key().Ticket(&g.member.Holder, g.x.Life(), f, m), g.policy.Squashes()
@@ -124,11 +129,14 @@ func (g *guard) mayReopen(f fid.FID, p *wirepb.Reopen, due bool) error {
 	return errUnsigned
 }
 
-// isTicket reports whether the client has got a ticket from an earlier start, under any key that it may have met.
+// isTicket reports whether the client has got a ticket from an earlier start, under a key that is not retired.
 func (g *guard) isTicket(ticket uint64, f fid.FID, m permit.Mode) bool {
-	return slices.ContainsFunc(g.h.o.Guard.KeysSince(g.x.Since), func(key *permit.Key) bool {
-		return ticket == key.Ticket(&g.member.Holder, g.x.Life(), f, m)
-	})
+	for key := range g.h.o.Guard.Keys().Valid {
+		if ticket == key.Ticket(&g.member.Holder, g.x.Life(), f, m) {
+			return true
+		}
+	}
+	return false
 }
 
 var errUnsigned = status.Errorf(status.Access, "mdt: no earlier start has signed that for this client")
@@ -170,7 +178,7 @@ func (g *guard) unseal(notes []byte, r *wirepb.EntryReply, reports []*wirepb.Siz
 		return notes, nil
 	}
 	text := g.sealedText(g.c.Header.Transno, notes, r, reports)
-	for _, key := range g.h.o.Guard.KeysSince(g.x.Since) {
+	for key := range g.h.o.Guard.Keys().Valid {
 		if want := key.Seal(&g.member.Holder, text); subtle.ConstantTimeCompare(want[:], shown) == 1 {
 			return notes, nil
 		}

@@ -54,7 +54,7 @@ func (q *request) entryReply(n *record.Inode) *wirepb.EntryReply {
 			r.Data = q.putData(&q.rep.data, n)
 		}
 		if q.guard.signs() && q.c.Header.Op != wire.OpLookup {
-			r.Capabilities = q.guard.capabilities(n, permit.Object{})
+			r.Capabilities = q.guard.capabilities(n, permit.Object{}, 0)
 		}
 	case attr.TypeDir:
 		r.Layout = layoutFor(q.x, n.DefaultLayout)

@@ -67,11 +67,14 @@ func delegate(q *request) error {
 		return notDeferred("a rate limit applies to the user")
 	}
 	k := q.h.delegations.join(q.xs)
-	if err := k.checkSeqs(&q.guard, m, r); err != nil {
+	if err := k.checkSeqs(&q.guard, m); err != nil {
 		return err
 	}
 	if err := q.h.delegations.addSeqs(k, m); err != nil {
 		return err
+	}
+	if len(m.Seqs) > 0 { // After addSeqs: a reissue must find every sequence that the key before has signed.
+		r.Ticket = q.guard.seqTicket(m.Seqs[len(m.Seqs)-1])
 	}
 	q.c.Reply = r
 	if m.Restore && q.xs.batchRefused.Load() { // Without reservations the batches behind that one are refused too.
@@ -98,14 +101,11 @@ func delegate(q *request) error {
 	return nil
 }
 
-// checkSeqs admits an unused sequence of the client, and puts its ticket into r. In a recovery it admits those that come with their tickets.
-func (k *inodeHolder) checkSeqs(g *guard, m *wirepb.DelegateRequest, r *wirepb.DelegateReply) error {
+// checkSeqs admits an unused sequence of the client. In a recovery it admits those that come with their tickets.
+func (k *inodeHolder) checkSeqs(g *guard, m *wirepb.DelegateRequest) error {
 	for i, seq := range m.Seqs {
-		if member := g.member; member.Certified() && g.h.o.Guard.Key() != nil {
-			r.Ticket = g.h.o.Guard.Key().Ticket(&member.Holder, g.x.Life(), fid.FID{Seq: fid.Seq(seq)}, permit.Write)
-		}
 		switch {
-		case m.Restore && (i >= len(m.Tickets) || m.Tickets[i] != r.Ticket && !g.isSeqTicket(m.Tickets[i], seq)):
+		case m.Restore && (i >= len(m.Tickets) || !g.isSeqTicket(m.Tickets[i], seq)):
 			return notDeferred("a sequence is handed back without its ticket")
 		case !m.Restore && !k.xs.sequence(fid.Seq(seq)).unused():
 			return status.Errorf(status.Stale, "mdt: the sequence to delegate is not an unused one of %s", k.xs.peer.Peer)
@@ -114,8 +114,16 @@ func (k *inodeHolder) checkSeqs(g *guard, m *wirepb.DelegateRequest, r *wirepb.D
 	return nil
 }
 
+// seqTicket is 0 for a client that needs none.
+func (g *guard) seqTicket(seq uint64) uint64 {
+	if !g.member.Certified() || g.h.o.Guard.Key() == nil {
+		return 0
+	}
+	return g.h.o.Guard.Key().Ticket(&g.member.Holder, g.x.Life(), fid.FID{Seq: fid.Seq(seq)}, permit.Write)
+}
+
 func (g *guard) isSeqTicket(ticket, seq uint64) bool {
-	return g.member.Certified() && g.isTicket(ticket, fid.FID{Seq: fid.Seq(seq)}, permit.Write)
+	return ticket == g.seqTicket(seq) || g.member.Certified() && g.isTicket(ticket, fid.FID{Seq: fid.Seq(seq)}, permit.Write)
 }
 
 // unused reports whether s is not nil and has no inodes.

@@ -1,21 +1,22 @@
 package mgs
 
 import (
-	"context"
 	"slices"
-	"time"
 
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/rpc"
 )
 
 // SetKeys replaces the keys of a new file system, and tells all nodes. authorities is that of wirepb.Config.
-func (m *MGS) SetKeys(authorities []byte, permits permit.Keys) {
+// It returns the version of the configuration that has them.
+func (m *MGS) SetKeys(authorities []byte, permits permit.Keys) uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.authorities = authorities
+	m.signingGeneration = permits.Generation
 	m.o.Guard.SetKeys(permits)
 	m.announceLocked()
+	return m.version
 }
 
 // Outdated names, in order, the connected peers of release 0.2.0 or earlier. They would not hear of new keys.
@@ -31,15 +32,8 @@ func (m *MGS) Outdated() (peers []string) {
 	return slices.Compact(peers)
 }
 
-// AwaitServers is Announce for a change that makes the servers connect anew: it also waits for those that are not connected.
-func (m *MGS) AwaitServers(ctx context.Context) []string {
-	version := m.announce()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		if names, _ := m.behind(version); len(names) == 0 || ctx.Err() != nil {
-			return names
-		}
-		<-tick.C
-	}
+// Unconfirmed names, in order, the targets whose servers have not applied a version, connected or not. Those of revoked nodes do not count.
+func (m *MGS) Unconfirmed(version uint64) []string {
+	names, _ := m.behind(version)
+	return names
 }

@@ -68,8 +68,10 @@ type MGS struct {
 	fsKey  [16]byte
 
 	authorities []byte // see SetKeys; guarded by mu
-	opened      time.Time
-	start       uint64 // ConfigPage.mgs_start
+	// signingGeneration is that of the guard's keys; guarded by mu
+	signingGeneration uint32
+	opened            time.Time
+	start             uint64 // ConfigPage.mgs_start
 
 	nodemaps nodemaps
 

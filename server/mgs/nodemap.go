@@ -55,6 +55,7 @@ func (m *MGS) openNodemaps(e *env.Env) error {
 	if m.authorities = m.o.Authorities; m.authorities != nil {
 		keys = m.o.Permits
 	}
+	m.signingGeneration = keys.Generation
 	m.o.Guard.SetKeys(keys)
 	m.o.Guard.SetTable(t)
 	return nil

@@ -23,6 +23,7 @@ func (m *MGS) headLocked() *wirepb.Config {
 	v := &wirepb.Config{
 		Fsname: []byte(m.o.FSName), FsUuid: m.fsUUID[:], Version: m.version, Lineage: m.lineage(),
 		Params: m.params, Pools: m.pools, Revoked: m.revoked(), Authorities: m.authorities,
+		SigningGeneration: m.signingGeneration,
 	}
 	for _, address := range m.replicas() {
 		v.Replicas = append(v.Replicas, []byte(address))

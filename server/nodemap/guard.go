@@ -77,28 +77,6 @@ func (g *Guard) Keys() *permit.Keys { return g.keys.Load() }
 // SetKeys takes the file system's keys.
 func (g *Guard) SetKeys(k permit.Keys) { g.keys.Store(&k) }
 
-// Predates reports whether a client that has connected at a time of this host may hold what a key has signed before it was retired.
-// The margin is for the clocks of replicas that differ.
-func (g *Guard) Predates(since time.Time, retiredNsec int64) bool {
-	const margin = time.Minute
-	return retiredNsec == 0 || g.NowNsec()-int64(time.Since(since)+margin) < retiredNsec
-}
-
-// KeysSince returns the keys whose tickets and seals a client may hold that has connected at a time of this host.
-func (g *Guard) KeysSince(since time.Time) []*permit.Key {
-	all := g.keys.Load()
-	if all == nil {
-		return nil
-	}
-	keys := []*permit.Key{&all.Signing}
-	for i := range all.Others {
-		if other := &all.Others[i]; g.Predates(since, other.RetiredNsec) {
-			keys = append(keys, &other.Key)
-		}
-	}
-	return keys
-}
-
 // NowNsec is the time by the MGS's clock.
 func (g *Guard) NowNsec() int64 { return g.startNsec.Load() + int64(time.Since(g.start)) }
 

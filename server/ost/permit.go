@@ -48,7 +48,7 @@ type shown struct {
 //
 // An old one is good for what must not wait for the MDT: a replay, and whatever is done under a lock that allows writing. Dirty data lies under
 // such locks alone, and none is granted for an old capability. A read lock is, so one that is called back is good for writing back only,
-// and not for long. One of a retired key is old, and is good for nothing from a client that has connected since.
+// and not for long. One of a retired key is good for nothing.
 func (o *OST) check(x *target.Export, c *rpc.Call, s shown) (permit.Capability, error) {
 	who, g := x.Member(), o.o.Guard
 	needed := who.Policy() != nil
@@ -60,15 +60,14 @@ func (o *OST) check(x *target.Export, c *rpc.Call, s shown) (permit.Capability, 
 		return permit.Capability{}, nil
 	}
 	keys := g.Keys()
-	k, retiredNsec, genuine := keys.Open(s.bytes, &who.Holder)
-	void := !g.Predates(x.Since, retiredNsec)
+	k, retired, genuine := keys.Open(s.bytes, &who.Holder)
 	fits := genuine && k.Object == permit.Object{OST: o.o.Index, ID: s.id} && k.Mode&s.mode != 0
 	switch {
-	case fits && !void && (again || retiredNsec == 0 && !k.Old(g.NowNsec(), g.Table().Serial)):
+	case fits && !retired && (again || !k.Old(g.NowNsec(), g.Table().Serial)):
 		return k, nil
 	case !needed:
 		return permit.Capability{}, nil
-	case keys == nil || void:
+	case keys == nil || retired:
 		return k, status.KeyExpired
 	case len(s.bytes) == 0:
 		return k, o.permits.refuse(x, c, status.KeyExpired, "no capability")

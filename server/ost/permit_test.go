@@ -113,9 +113,6 @@ func TestForgedCapabilities(t *testing.T) {
 func TestOldCapabilities(t *testing.T) {
 	for name, age := range map[string]func(*nodemap.Guard){
 		"past its lifetime": func(g *nodemap.Guard) { g.SetClock(g.NowNsec() + int64(time.Hour)) },
-		"of a retired key": func(g *nodemap.Guard) {
-			g.SetKeys(permit.Keys{Signing: permit.Key{2}, Others: []permit.OtherKey{{Key: *g.Key(), RetiredNsec: g.NowNsec()}}})
-		},
 		"of other nodemaps": func(g *nodemap.Guard) {
 			next, _, _ := g.Table().Run(nodemap.Command{Verb: "add", Name: "a"})
 			g.SetTable(next)
@@ -194,17 +191,33 @@ func TestReaderCannotRenewItsDeadline(t *testing.T) {
 	}
 }
 
-// A lock for writing comes back with the capability that it was granted for, however old. max_client_locks refuses none.
-func TestRetiredKeyIsVoidForALaterClient(t *testing.T) {
+// A retired key counts neither under a lock nor in a recovery, also from a client that was there before.
+func TestRetiredKeyIsVoid(t *testing.T) {
 	g := newGuarded(t)
 	old := g.sign(func(*signing) {})
-	g.guard.SetKeys(permit.Keys{Signing: permit.Key{2}, Others: []permit.OtherKey{{Key: *g.guard.Key(), RetiredNsec: g.guard.NowNsec() - int64(time.Hour)}}})
 	var lock wirepb.EnqueueReply
-	wantKind(t, lock.UnmarshalVT(g.try(wire.OpEnqueue, g.sign(func(*signing) {})).Body), nil)
-	_, err := g.p.Do(wire.Header{Op: wire.OpWrite}, &wirepb.WriteRequest{Object: &wirepb.Object{Id: 1, Capability: old}, Lock: lock.Lock}, nil)
+	wantKind(t, lock.UnmarshalVT(g.try(wire.OpEnqueue, old).Body), nil)
+	write := &wirepb.WriteRequest{Object: &wirepb.Object{Id: 1, Capability: old}, Lock: lock.Lock}
+	g.guard.SetKeys(permit.Keys{Signing: permit.Key{2}, Others: []permit.OtherKey{{Key: permit.Key{1}}}})
+	g.do(wire.OpWrite, write, []byte("replaced"))
+
+	g.guard.SetKeys(permit.Keys{Signing: permit.Key{2}, Others: []permit.OtherKey{{Key: permit.Key{1}, RetiredNsec: g.guard.NowNsec()}}})
+	for _, op := range []wire.Op{wire.OpRead, wire.OpWrite, wire.OpPunch, wire.OpEnqueue} {
+		wantKind(t, g.try(op, old).Err, status.KeyExpired)
+	}
+	_, err := g.p.Do(wire.Header{Op: wire.OpWrite}, write, nil)
+	wantKind(t, err, status.KeyExpired)
+	g.n.restart(g.keeper)
+	wantKind(t, (<-g.replay(&g.log[0])).Err, status.KeyExpired)
+	answered(t, g.ends(1))
+	var back wirepb.EnqueueRequest
+	wire.PutEnqueue(&back, &ldlm.Request{Res: res(1), Mode: ldlm.PW, Extent: extent.Extent{End: extent.EOF}, Flags: ldlm.Replay}, 7)
+	back.Capability = old
+	_, err = g.p.Do(wire.Header{Op: wire.OpEnqueue}, &back, &lock)
 	wantKind(t, err, status.KeyExpired)
 }
 
+// A lock for writing comes back with the capability that it was granted for, however old. max_client_locks refuses none.
 func TestLocksHandedBack(t *testing.T) {
 	g := newGuarded(t)
 	old := g.sign(func(s *signing) { s.Lifetime = 0 })

@@ -5,12 +5,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/strakefs/strake/fs/auth"
@@ -36,8 +38,7 @@ func (g *replicaGroup) renewToken() {
 	must(g.t, g.makeToken(g.leader().node))
 }
 
-// replaceKeys is a fault of the torture. In one case of two the lead moves after each command. The retirement closes the connections of
-// all parts, so health may name any.
+// replaceKeys is a fault of the torture. In one case of two the lead moves after each command.
 func (r *machineRoom) replaceKeys(h *roomHost) roomFault {
 	moves := r.rnd.IntN(2) == 0
 	for _, command := range keyCommands(r.t) {
@@ -52,7 +53,7 @@ func (r *machineRoom) replaceKeys(h *roomHost) roomFault {
 		}
 	}
 	r.renewToken()
-	return roomFault{parts: r.parts(), unnamed: true}
+	return roomFault{unnamed: true}
 }
 
 // thiefOf has the authority's key from a replica's disk, and trusts all the servers that it has met.
@@ -149,6 +150,129 @@ func TestRetiredKeysAdmitNobody(t *testing.T) {
 	if _, err := open.ReadAt(got, 0); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("the file that was open throughout: %v", err)
 	}
+}
+
+// TestRecoveryAfterRetiring has all servers crash under mounts that got their opens, locks and delegations with the retired key.
+func TestRecoveryAfterRetiring(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, layoutProcesses, clusterOptions{tls: true, mount: "writeback"})
+	block := bytes.Repeat([]byte("k"), 100<<10)
+	write := func(f *os.File) {
+		t.Helper()
+		_, err := f.Write(block)
+		must(t, err)
+	}
+	open := func(name string, flags int) *os.File {
+		t.Helper()
+		f, err := os.OpenFile(filepath.Join(c.mnt, name), flags, 0)
+		must(t, err)
+		t.Cleanup(func() { f.Close() })
+		return f
+	}
+	for _, name := range []string{"held", "reopened"} {
+		c.setstripe(t, filepath.Join(c.mnt, name), 2, "64k")
+	}
+	shell(t, c.mnt, "mkdir deferred && echo before >deferred/before && echo read >read")
+	held, closed, read := open("held", os.O_RDWR), open("reopened", os.O_WRONLY), open("read", os.O_RDONLY)
+	must(t, os.Remove(read.Name()))
+	write(held)
+	write(closed)
+	must(t, closed.Close()) // Its locks stay cached.
+
+	for _, command := range keyCommands(t) {
+		run(t, "", slices.Concat([]string{builtBinary}, command, []string{"--data", c.node(t, "mds").data[0]})...)
+	}
+	reopened := open("reopened", os.O_RDWR|os.O_APPEND)
+	for _, name := range []string{"oss0", "oss1", "mds"} {
+		shell(t, c.mnt, "echo after >deferred/"+name)
+		write(held)
+		write(reopened)
+		c.node(t, name).kill(t)
+		c.node(t, name).again(t)
+		must(t, held.Sync())
+		must(t, reopened.Sync())
+	}
+	for f, want := range map[*os.File][]byte{held: bytes.Repeat(block, 4), reopened: bytes.Repeat(block, 4), read: []byte("read\n")} {
+		if got, err := io.ReadAll(io.NewSectionReader(f, 0, 1<<20)); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("%s has %d bytes, want %d: %v", f.Name(), len(got), len(want), err)
+		}
+	}
+	shell(t, c.mnt, "sync deferred && grep -q after deferred/mds")
+	for _, n := range c.nodes {
+		if found := regexp.MustCompile(`.*(could not be handed back|refused:|is lost|are lost:|may be lost).*`).Find(n.lastRun()); found != nil {
+			t.Errorf("%s: %s", n.name, found)
+		}
+	}
+}
+
+// key runs strake key at the MDS of a cluster without replicas, and wants an exit status and a text.
+func (c *cluster) key(t *testing.T, status int, want string, args ...string) {
+	t.Helper()
+	out, err := output("", slices.Concat([]string{builtBinary, "key"}, args, []string{"--data", c.node(t, "mds").data[0]})...)
+	if cmdStatus(err) != status || !regexp.MustCompile(want).MatchString(out) {
+		t.Fatalf("key %v: %v, want status %d and %q: %s", args, err, status, want, out)
+	}
+}
+
+// pauseClientOverRestart leaves the mount known to the MDT from its disk alone, until resume.
+func (c *cluster) pauseClientOverRestart(t *testing.T) (resume func()) {
+	client, mds := c.node(t, "client").cmd.Process, c.node(t, "mds")
+	resume = func() { _ = client.Signal(syscall.SIGCONT) } // It may have ended.
+	t.Cleanup(resume)
+	must(t, client.Signal(syscall.SIGSTOP))
+	mds.kill(t)
+	mds.again(t)
+	must(t, poll(startTimeout, func() error {
+		if out, err := output("", builtBinary, "key", "status", "--data", mds.data[0]); err != nil {
+			return retry("key status: %s", out)
+		}
+		return nil
+	}))
+	return resume
+}
+
+// TestRetiringWaitsForMounts: the mount's node has a new certificate, and this start of the MDT has not heard from the mount.
+func TestRetiringWaitsForMounts(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, layoutProcesses, clusterOptions{tls: true})
+	c.key(t, 0, "still trusted", "rotate")
+	must(t, poll(startTimeout, func() error {
+		if out := run(t, "", builtBinary, "key", "status", "--data", c.node(t, "mds").data[0]); strings.Count(out, "\n") != 2 {
+			return retry("key status: %s", out)
+		}
+		return nil
+	}))
+	resume := c.pauseClientOverRestart(t)
+	c.key(t, 0, "mounts that still need the old keys: .*"+c.mnt, "status")
+	c.key(t, 1, "these mounts still need the old keys: .*"+c.mnt, "retire")
+	resume()
+	c.key(t, 0, "make a backup", "retire", "--wait")
+}
+
+// TestMountOfTheBaselineHoldsUpTheKeys: rotate refuses while the MGS sees it. One that was away then is named, and needs --force.
+func TestMountOfTheBaselineHoldsUpTheKeys(t *testing.T) {
+	t.Parallel()
+	old, _ := baselineAt(t, groupBaseline)
+	c := newCluster(t, layoutProcesses, clusterOptions{tls: true})
+	client := c.node(t, "client")
+	client.terminate(t)
+	c.switchBinary(old, "client")
+	client.again(t)
+	must(t, c.waitMounted())
+	shell(t, c.mnt, "seq 500000 | dd of=f conv=fsync status=none")
+	c.key(t, 1, "upgrade these first.*"+c.mnt, "rotate")
+	shell(t, c.mnt, "seq 500000 | cmp - f")
+
+	c.pauseClientOverRestart(t)
+	c.key(t, 0, "still trusted", "rotate")
+	c.key(t, 0, "mounts that still need the old keys: .*"+c.mnt, "status")
+	c.key(t, 1, "needs --force", "retire")
+	c.key(t, 0, "make a backup", "retire", "--force")
+	client.kill(t)
+	c.switchBinary(builtBinary, "client")
+	client.again(t)
+	must(t, c.waitMounted())
+	shell(t, c.mnt, "seq 500000 | cmp - f")
 }
 
 // TestRestoreFromBeforeARotation follows docs/security.md: with new tokens, all nodes are who they were.

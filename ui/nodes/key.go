@@ -18,8 +18,8 @@ const (
 	rotateLong = `rotate makes new keys for certificates and capabilities. Each node that runs gets a new certificate within seconds, and jobs go on.
 Tokens that were made before are void. The old keys are trusted until strake key retire.`
 
-	retireLong = `retire ends the trust in the old keys, once every node has a new certificate. Make a backup afterwards: the nodes do not trust
-the keys in one from before rotate.`
+	retireLong = `retire ends the trust in the old keys, once every node has a new certificate and no mount needs them. Make a backup afterwards:
+the nodes do not trust the keys in one from before rotate.`
 )
 
 // keyCommand is one run of strake key.
@@ -37,10 +37,10 @@ func NewKeyCommand() *cobra.Command {
 		return c
 	}
 	retire := verb("retire", "end the trust in the old keys", retireLong, auth.VerbRetire)
-	retire.Flags().BoolVar(&k.wait, "wait", false, "wait until every node has a new certificate")
-	retire.Flags().BoolVar(&k.force, "force", false, "do not wait for nodes that are off, unless they are replicas")
+	retire.Flags().BoolVar(&k.wait, "wait", false, "wait until every node and mount has the new keys")
+	retire.Flags().BoolVar(&k.force, "force", false, "do not wait for nodes and mounts that lag, unless they are replicas")
 	return group("key", "replace the file system's keys", k.home, verb("rotate", "make new keys, and hand them out", rotateLong, auth.VerbRotate),
-		verb("status", "show which nodes lack the new keys", "", auth.VerbKeys), retire)
+		verb("status", "show which nodes and mounts lack the new keys", "", auth.VerbKeys), retire)
 }
 
 func (k *keyCommand) run(c *cobra.Command, verb string) error {
@@ -84,6 +84,9 @@ func describeKeys(k *auth.KeyStatus, verb string) string {
 		if !k.Rotating {
 			lines = append(lines, "these catch up when they start, and need a new token if another rotation comes first")
 		}
+	}
+	if len(k.Mounts) > 0 && verb != auth.VerbRotate {
+		lines = append(lines, "mounts that still need the old keys: "+phrase.Printable(strings.Join(k.Mounts, ", ")))
 	}
 	switch {
 	case k.Rotating:

@@ -155,7 +155,7 @@ func (x MirrorRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MirrorRequest_Verb.Descriptor instead.
 func (MirrorRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{124, 0}
+	return file_wire_proto_rawDescGZIP(), []int{127, 0}
 }
 
 type HealRequest_Verb int32
@@ -255,7 +255,7 @@ func (x HealRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HealRequest_Verb.Descriptor instead.
 func (HealRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{144, 0}
+	return file_wire_proto_rawDescGZIP(), []int{147, 0}
 }
 
 type Empty struct {
@@ -5454,6 +5454,8 @@ type Config struct {
 	// of the authority in DER, the newer first. Both are empty until the keys are replaced for the first time.
 	OtherKeys   []*OtherKey `protobuf:"bytes,61,rep,name=other_keys,json=otherKeys,proto3" json:"other_keys,omitempty"`
 	Authorities []byte      `protobuf:"bytes,62,opt,name=authorities,proto3" json:"authorities,omitempty"`
+	// signing_generation is that of capability_key. Clients get it too.
+	SigningGeneration uint32 `protobuf:"varint,63,opt,name=signing_generation,json=signingGeneration,proto3" json:"signing_generation,omitempty"`
 	// lineage changes with each restore or force of the MDT. It is 0 before format 5.
 	Lineage uint64 `protobuf:"fixed64,50,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	// page is set in the reply to a paged request. A configuration that was assembled from pages keeps mgs_start and settings_sum.
@@ -5581,6 +5583,13 @@ func (x *Config) GetAuthorities() []byte {
 		return x.Authorities
 	}
 	return nil
+}
+
+func (x *Config) GetSigningGeneration() uint32 {
+	if x != nil {
+		return x.SigningGeneration
+	}
+	return 0
 }
 
 func (x *Config) GetLineage() uint64 {
@@ -10877,12 +10886,14 @@ func (x *ParentsReply) GetLinks() []*ParentsReply_Link {
 // PermitRequest asks for new capabilities for a file that the sender has open or writes. Of a file with more objects than one answer holds,
 // they are those around the object named.
 type PermitRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Seq           uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
-	Oid           uint32                 `protobuf:"varint,2,opt,name=oid,proto3" json:"oid,omitempty"`
-	Ost           uint32                 `protobuf:"varint,3,opt,name=ost,proto3" json:"ost,omitempty"`
-	Group         uint32                 `protobuf:"varint,4,opt,name=group,proto3" json:"group,omitempty"`
-	Id            uint64                 `protobuf:"varint,5,opt,name=id,proto3" json:"id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Seq   uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	Oid   uint32                 `protobuf:"varint,2,opt,name=oid,proto3" json:"oid,omitempty"`
+	Ost   uint32                 `protobuf:"varint,3,opt,name=ost,proto3" json:"ost,omitempty"`
+	Group uint32                 `protobuf:"varint,4,opt,name=group,proto3" json:"group,omitempty"`
+	Id    uint64                 `protobuf:"varint,5,opt,name=id,proto3" json:"id,omitempty"`
+	// skip asks for the batch of objects that comes so many after that one. There may be none.
+	Skip          uint32 `protobuf:"varint,6,opt,name=skip,proto3" json:"skip,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10952,6 +10963,13 @@ func (x *PermitRequest) GetId() uint64 {
 	return 0
 }
 
+func (x *PermitRequest) GetSkip() uint32 {
+	if x != nil {
+		return x.Skip
+	}
+	return 0
+}
+
 type PermitReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Capabilities  []byte                 `protobuf:"bytes,1,opt,name=capabilities,proto3" json:"capabilities,omitempty"`
@@ -10996,6 +11014,191 @@ func (x *PermitReply) GetCapabilities() []byte {
 	return nil
 }
 
+// ReissueRequest asks for new tickets for all that the sender holds. With from 0 the MDT lists that anew.
+type ReissueRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// from is the number of tickets that the sender has got of the list.
+	From uint32 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	// done, unless it is 0, asks for nothing. It says that the sender needs no key that is older than this generation.
+	Done          uint32 `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReissueRequest) Reset() {
+	*x = ReissueRequest{}
+	mi := &file_wire_proto_msgTypes[122]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReissueRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReissueRequest) ProtoMessage() {}
+
+func (x *ReissueRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[122]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReissueRequest.ProtoReflect.Descriptor instead.
+func (*ReissueRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{122}
+}
+
+func (x *ReissueRequest) GetFrom() uint32 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *ReissueRequest) GetDone() uint32 {
+	if x != nil {
+		return x.Done
+	}
+	return 0
+}
+
+type ReissueReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// generation is that of the key which signed when the list was made.
+	Generation    uint32    `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	Tickets       []*Ticket `protobuf:"bytes,2,rep,name=tickets,proto3" json:"tickets,omitempty"`
+	More          bool      `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReissueReply) Reset() {
+	*x = ReissueReply{}
+	mi := &file_wire_proto_msgTypes[123]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReissueReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReissueReply) ProtoMessage() {}
+
+func (x *ReissueReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[123]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReissueReply.ProtoReflect.Descriptor instead.
+func (*ReissueReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{123}
+}
+
+func (x *ReissueReply) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *ReissueReply) GetTickets() []*Ticket {
+	if x != nil {
+		return x.Tickets
+	}
+	return nil
+}
+
+func (x *ReissueReply) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+// Ticket is for a file in a permit.Mode, or with oid 0 for a delegated sequence.
+type Ticket struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seq           uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	Oid           uint32                 `protobuf:"varint,2,opt,name=oid,proto3" json:"oid,omitempty"`
+	Mode          uint32                 `protobuf:"varint,3,opt,name=mode,proto3" json:"mode,omitempty"`
+	Ticket        uint64                 `protobuf:"fixed64,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Ticket) Reset() {
+	*x = Ticket{}
+	mi := &file_wire_proto_msgTypes[124]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Ticket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Ticket) ProtoMessage() {}
+
+func (x *Ticket) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[124]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Ticket.ProtoReflect.Descriptor instead.
+func (*Ticket) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{124}
+}
+
+func (x *Ticket) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *Ticket) GetOid() uint32 {
+	if x != nil {
+		return x.Oid
+	}
+	return 0
+}
+
+func (x *Ticket) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *Ticket) GetTicket() uint64 {
+	if x != nil {
+		return x.Ticket
+	}
+	return 0
+}
+
 // FailCopyRequest asks for layout.Layout.Fail of an object. It can be repeated, and is never replayed.
 type FailCopyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -11012,7 +11215,7 @@ type FailCopyRequest struct {
 
 func (x *FailCopyRequest) Reset() {
 	*x = FailCopyRequest{}
-	mi := &file_wire_proto_msgTypes[122]
+	mi := &file_wire_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11024,7 +11227,7 @@ func (x *FailCopyRequest) String() string {
 func (*FailCopyRequest) ProtoMessage() {}
 
 func (x *FailCopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[122]
+	mi := &file_wire_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11037,7 +11240,7 @@ func (x *FailCopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailCopyRequest.ProtoReflect.Descriptor instead.
 func (*FailCopyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{122}
+	return file_wire_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *FailCopyRequest) GetSeq() uint64 {
@@ -11092,7 +11295,7 @@ type FailCopyReply struct {
 
 func (x *FailCopyReply) Reset() {
 	*x = FailCopyReply{}
-	mi := &file_wire_proto_msgTypes[123]
+	mi := &file_wire_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11104,7 +11307,7 @@ func (x *FailCopyReply) String() string {
 func (*FailCopyReply) ProtoMessage() {}
 
 func (x *FailCopyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[123]
+	mi := &file_wire_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11117,7 +11320,7 @@ func (x *FailCopyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailCopyReply.ProtoReflect.Descriptor instead.
 func (*FailCopyReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{123}
+	return file_wire_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *FailCopyReply) GetLayout() []byte {
@@ -11146,7 +11349,7 @@ type MirrorRequest struct {
 
 func (x *MirrorRequest) Reset() {
 	*x = MirrorRequest{}
-	mi := &file_wire_proto_msgTypes[124]
+	mi := &file_wire_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11158,7 +11361,7 @@ func (x *MirrorRequest) String() string {
 func (*MirrorRequest) ProtoMessage() {}
 
 func (x *MirrorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[124]
+	mi := &file_wire_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11171,7 +11374,7 @@ func (x *MirrorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorRequest.ProtoReflect.Descriptor instead.
 func (*MirrorRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{124}
+	return file_wire_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *MirrorRequest) GetCaller() *Caller {
@@ -11255,7 +11458,7 @@ type MirrorReply struct {
 
 func (x *MirrorReply) Reset() {
 	*x = MirrorReply{}
-	mi := &file_wire_proto_msgTypes[125]
+	mi := &file_wire_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11267,7 +11470,7 @@ func (x *MirrorReply) String() string {
 func (*MirrorReply) ProtoMessage() {}
 
 func (x *MirrorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[125]
+	mi := &file_wire_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11280,7 +11483,7 @@ func (x *MirrorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorReply.ProtoReflect.Descriptor instead.
 func (*MirrorReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{125}
+	return file_wire_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *MirrorReply) GetCursor() []byte {
@@ -11340,7 +11543,7 @@ type MirrorDifference struct {
 
 func (x *MirrorDifference) Reset() {
 	*x = MirrorDifference{}
-	mi := &file_wire_proto_msgTypes[126]
+	mi := &file_wire_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11352,7 +11555,7 @@ func (x *MirrorDifference) String() string {
 func (*MirrorDifference) ProtoMessage() {}
 
 func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[126]
+	mi := &file_wire_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11365,7 +11568,7 @@ func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorDifference.ProtoReflect.Descriptor instead.
 func (*MirrorDifference) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{126}
+	return file_wire_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *MirrorDifference) GetMirror() uint32 {
@@ -11435,7 +11638,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_wire_proto_msgTypes[127]
+	mi := &file_wire_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11447,7 +11650,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[127]
+	mi := &file_wire_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11460,7 +11663,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{127}
+	return file_wire_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *Object) GetGroup() uint32 {
@@ -11547,7 +11750,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wire_proto_msgTypes[128]
+	mi := &file_wire_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11559,7 +11762,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[128]
+	mi := &file_wire_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11572,7 +11775,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{128}
+	return file_wire_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ReadRequest) GetObject() *Object {
@@ -11616,7 +11819,7 @@ type ReadReply struct {
 
 func (x *ReadReply) Reset() {
 	*x = ReadReply{}
-	mi := &file_wire_proto_msgTypes[129]
+	mi := &file_wire_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11628,7 +11831,7 @@ func (x *ReadReply) String() string {
 func (*ReadReply) ProtoMessage() {}
 
 func (x *ReadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[129]
+	mi := &file_wire_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11641,7 +11844,7 @@ func (x *ReadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReply.ProtoReflect.Descriptor instead.
 func (*ReadReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{129}
+	return file_wire_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ReadReply) GetSize() uint64 {
@@ -11695,7 +11898,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_wire_proto_msgTypes[130]
+	mi := &file_wire_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11707,7 +11910,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[130]
+	mi := &file_wire_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11720,7 +11923,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{130}
+	return file_wire_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *WriteRequest) GetObject() *Object {
@@ -11870,7 +12073,7 @@ type ObjectReply struct {
 
 func (x *ObjectReply) Reset() {
 	*x = ObjectReply{}
-	mi := &file_wire_proto_msgTypes[131]
+	mi := &file_wire_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11882,7 +12085,7 @@ func (x *ObjectReply) String() string {
 func (*ObjectReply) ProtoMessage() {}
 
 func (x *ObjectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[131]
+	mi := &file_wire_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11895,7 +12098,7 @@ func (x *ObjectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectReply.ProtoReflect.Descriptor instead.
 func (*ObjectReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{131}
+	return file_wire_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ObjectReply) GetSize() uint64 {
@@ -12001,7 +12204,7 @@ type PunchRequest struct {
 
 func (x *PunchRequest) Reset() {
 	*x = PunchRequest{}
-	mi := &file_wire_proto_msgTypes[132]
+	mi := &file_wire_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12013,7 +12216,7 @@ func (x *PunchRequest) String() string {
 func (*PunchRequest) ProtoMessage() {}
 
 func (x *PunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[132]
+	mi := &file_wire_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12026,7 +12229,7 @@ func (x *PunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PunchRequest.ProtoReflect.Descriptor instead.
 func (*PunchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{132}
+	return file_wire_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *PunchRequest) GetObject() *Object {
@@ -12106,7 +12309,7 @@ type FallocateRequest struct {
 
 func (x *FallocateRequest) Reset() {
 	*x = FallocateRequest{}
-	mi := &file_wire_proto_msgTypes[133]
+	mi := &file_wire_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12118,7 +12321,7 @@ func (x *FallocateRequest) String() string {
 func (*FallocateRequest) ProtoMessage() {}
 
 func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[133]
+	mi := &file_wire_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12131,7 +12334,7 @@ func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FallocateRequest.ProtoReflect.Descriptor instead.
 func (*FallocateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{133}
+	return file_wire_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *FallocateRequest) GetObject() *Object {
@@ -12240,7 +12443,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_wire_proto_msgTypes[134]
+	mi := &file_wire_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12252,7 +12455,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[134]
+	mi := &file_wire_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12265,7 +12468,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{134}
+	return file_wire_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *SeekRequest) GetObject() *Object {
@@ -12307,7 +12510,7 @@ type GlimpseRequest struct {
 
 func (x *GlimpseRequest) Reset() {
 	*x = GlimpseRequest{}
-	mi := &file_wire_proto_msgTypes[135]
+	mi := &file_wire_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12319,7 +12522,7 @@ func (x *GlimpseRequest) String() string {
 func (*GlimpseRequest) ProtoMessage() {}
 
 func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[135]
+	mi := &file_wire_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12332,7 +12535,7 @@ func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseRequest.ProtoReflect.Descriptor instead.
 func (*GlimpseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{135}
+	return file_wire_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *GlimpseRequest) GetObject() *Object {
@@ -12364,7 +12567,7 @@ type AdviseRequest struct {
 
 func (x *AdviseRequest) Reset() {
 	*x = AdviseRequest{}
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12376,7 +12579,7 @@ func (x *AdviseRequest) String() string {
 func (*AdviseRequest) ProtoMessage() {}
 
 func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12389,7 +12592,7 @@ func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseRequest.ProtoReflect.Descriptor instead.
 func (*AdviseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{136}
+	return file_wire_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *AdviseRequest) GetObject() *Object {
@@ -12430,7 +12633,7 @@ type ObjectSyncRequest struct {
 
 func (x *ObjectSyncRequest) Reset() {
 	*x = ObjectSyncRequest{}
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12442,7 +12645,7 @@ func (x *ObjectSyncRequest) String() string {
 func (*ObjectSyncRequest) ProtoMessage() {}
 
 func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12455,7 +12658,7 @@ func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSyncRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{137}
+	return file_wire_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *ObjectSyncRequest) GetObject() *Object {
@@ -12490,7 +12693,7 @@ type ObjectSetattrRequest struct {
 
 func (x *ObjectSetattrRequest) Reset() {
 	*x = ObjectSetattrRequest{}
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12502,7 +12705,7 @@ func (x *ObjectSetattrRequest) String() string {
 func (*ObjectSetattrRequest) ProtoMessage() {}
 
 func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12515,7 +12718,7 @@ func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSetattrRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{138}
+	return file_wire_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ObjectSetattrRequest) GetObject() *Object {
@@ -12587,7 +12790,7 @@ type PrecreateRequest struct {
 
 func (x *PrecreateRequest) Reset() {
 	*x = PrecreateRequest{}
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12599,7 +12802,7 @@ func (x *PrecreateRequest) String() string {
 func (*PrecreateRequest) ProtoMessage() {}
 
 func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12612,7 +12815,7 @@ func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateRequest.ProtoReflect.Descriptor instead.
 func (*PrecreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{139}
+	return file_wire_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *PrecreateRequest) GetGroup() uint32 {
@@ -12676,7 +12879,7 @@ type PrecreateReply struct {
 
 func (x *PrecreateReply) Reset() {
 	*x = PrecreateReply{}
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12688,7 +12891,7 @@ func (x *PrecreateReply) String() string {
 func (*PrecreateReply) ProtoMessage() {}
 
 func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12701,7 +12904,7 @@ func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateReply.ProtoReflect.Descriptor instead.
 func (*PrecreateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{140}
+	return file_wire_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *PrecreateReply) GetLast() uint64 {
@@ -12738,7 +12941,7 @@ type ListedObject struct {
 
 func (x *ListedObject) Reset() {
 	*x = ListedObject{}
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12750,7 +12953,7 @@ func (x *ListedObject) String() string {
 func (*ListedObject) ProtoMessage() {}
 
 func (x *ListedObject) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12763,7 +12966,7 @@ func (x *ListedObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedObject.ProtoReflect.Descriptor instead.
 func (*ListedObject) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{141}
+	return file_wire_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ListedObject) GetObject() *Object {
@@ -12819,7 +13022,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12831,7 +13034,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12844,7 +13047,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{142}
+	return file_wire_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Placement) GetComplete() bool {
@@ -12935,7 +13138,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12947,7 +13150,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12960,7 +13163,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{143}
+	return file_wire_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *DestroyRequest) GetGroup() uint32 {
@@ -13011,7 +13214,7 @@ type HealRequest struct {
 
 func (x *HealRequest) Reset() {
 	*x = HealRequest{}
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13023,7 +13226,7 @@ func (x *HealRequest) String() string {
 func (*HealRequest) ProtoMessage() {}
 
 func (x *HealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13036,7 +13239,7 @@ func (x *HealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealRequest.ProtoReflect.Descriptor instead.
 func (*HealRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{144}
+	return file_wire_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *HealRequest) GetVerb() HealRequest_Verb {
@@ -13165,7 +13368,7 @@ type FetchSource struct {
 
 func (x *FetchSource) Reset() {
 	*x = FetchSource{}
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13177,7 +13380,7 @@ func (x *FetchSource) String() string {
 func (*FetchSource) ProtoMessage() {}
 
 func (x *FetchSource) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13190,7 +13393,7 @@ func (x *FetchSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchSource.ProtoReflect.Descriptor instead.
 func (*FetchSource) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{145}
+	return file_wire_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *FetchSource) GetTarget() []byte {
@@ -13265,7 +13468,7 @@ type HealReply struct {
 
 func (x *HealReply) Reset() {
 	*x = HealReply{}
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13277,7 +13480,7 @@ func (x *HealReply) String() string {
 func (*HealReply) ProtoMessage() {}
 
 func (x *HealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13290,7 +13493,7 @@ func (x *HealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealReply.ProtoReflect.Descriptor instead.
 func (*HealReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{146}
+	return file_wire_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *HealReply) GetRecovering() bool {
@@ -13501,7 +13704,7 @@ type FenceRefusal struct {
 
 func (x *FenceRefusal) Reset() {
 	*x = FenceRefusal{}
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13513,7 +13716,7 @@ func (x *FenceRefusal) String() string {
 func (*FenceRefusal) ProtoMessage() {}
 
 func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13526,7 +13729,7 @@ func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRefusal.ProtoReflect.Descriptor instead.
 func (*FenceRefusal) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{147}
+	return file_wire_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *FenceRefusal) GetSeq() uint64 {
@@ -13571,7 +13774,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13583,7 +13786,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13596,7 +13799,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{148}
+	return file_wire_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *TrashRequest) GetCaller() *Caller {
@@ -13693,7 +13896,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13705,7 +13908,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13718,7 +13921,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{149}
+	return file_wire_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *TrashReply) GetResult() []byte {
@@ -13738,7 +13941,7 @@ type ReclaimRequest struct {
 
 func (x *ReclaimRequest) Reset() {
 	*x = ReclaimRequest{}
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13750,7 +13953,7 @@ func (x *ReclaimRequest) String() string {
 func (*ReclaimRequest) ProtoMessage() {}
 
 func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13763,7 +13966,7 @@ func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
 func (*ReclaimRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{150}
+	return file_wire_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ReclaimRequest) GetAvailBytes() uint64 {
@@ -13791,7 +13994,7 @@ type DelegateRequest struct {
 
 func (x *DelegateRequest) Reset() {
 	*x = DelegateRequest{}
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13803,7 +14006,7 @@ func (x *DelegateRequest) String() string {
 func (*DelegateRequest) ProtoMessage() {}
 
 func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13816,7 +14019,7 @@ func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateRequest.ProtoReflect.Descriptor instead.
 func (*DelegateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{151}
+	return file_wire_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *DelegateRequest) GetSeqs() []uint64 {
@@ -13872,7 +14075,7 @@ type QuotaOwner struct {
 
 func (x *QuotaOwner) Reset() {
 	*x = QuotaOwner{}
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13884,7 +14087,7 @@ func (x *QuotaOwner) String() string {
 func (*QuotaOwner) ProtoMessage() {}
 
 func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13897,7 +14100,7 @@ func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaOwner.ProtoReflect.Descriptor instead.
 func (*QuotaOwner) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{152}
+	return file_wire_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *QuotaOwner) GetUid() uint32 {
@@ -13941,7 +14144,7 @@ type DelegateReply struct {
 
 func (x *DelegateReply) Reset() {
 	*x = DelegateReply{}
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13953,7 +14156,7 @@ func (x *DelegateReply) String() string {
 func (*DelegateReply) ProtoMessage() {}
 
 func (x *DelegateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13966,7 +14169,7 @@ func (x *DelegateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateReply.ProtoReflect.Descriptor instead.
 func (*DelegateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{153}
+	return file_wire_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *DelegateReply) GetLayout() []byte {
@@ -14023,7 +14226,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14035,7 +14238,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14048,7 +14251,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{154}
+	return file_wire_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *BatchRequest) GetCallers() []*Caller {
@@ -14109,7 +14312,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_wire_proto_msgTypes[155]
+	mi := &file_wire_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14121,7 +14324,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[155]
+	mi := &file_wire_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14134,7 +14337,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{155}
+	return file_wire_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *Change) GetKind() uint32 {
@@ -14281,7 +14484,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_wire_proto_msgTypes[156]
+	mi := &file_wire_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14293,7 +14496,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[156]
+	mi := &file_wire_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14306,7 +14509,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{156}
+	return file_wire_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *BatchReply) GetRecovery() []byte {
@@ -14335,7 +14538,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_wire_proto_msgTypes[157]
+	mi := &file_wire_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14347,7 +14550,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[157]
+	mi := &file_wire_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14360,7 +14563,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{157}
+	return file_wire_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *RecallRequest) GetInos() []uint64 {
@@ -14387,7 +14590,7 @@ type RecallReply struct {
 
 func (x *RecallReply) Reset() {
 	*x = RecallReply{}
-	mi := &file_wire_proto_msgTypes[158]
+	mi := &file_wire_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14399,7 +14602,7 @@ func (x *RecallReply) String() string {
 func (*RecallReply) ProtoMessage() {}
 
 func (x *RecallReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[158]
+	mi := &file_wire_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14412,7 +14615,7 @@ func (x *RecallReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallReply.ProtoReflect.Descriptor instead.
 func (*RecallReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{158}
+	return file_wire_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *RecallReply) GetFloor() uint64 {
@@ -14437,7 +14640,7 @@ type TruncateNotice struct {
 
 func (x *TruncateNotice) Reset() {
 	*x = TruncateNotice{}
-	mi := &file_wire_proto_msgTypes[159]
+	mi := &file_wire_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14449,7 +14652,7 @@ func (x *TruncateNotice) String() string {
 func (*TruncateNotice) ProtoMessage() {}
 
 func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[159]
+	mi := &file_wire_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14462,7 +14665,7 @@ func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNotice.ProtoReflect.Descriptor instead.
 func (*TruncateNotice) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{159}
+	return file_wire_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *TruncateNotice) GetSeq() uint64 {
@@ -14505,7 +14708,7 @@ type TruncateNoticeReply struct {
 
 func (x *TruncateNoticeReply) Reset() {
 	*x = TruncateNoticeReply{}
-	mi := &file_wire_proto_msgTypes[160]
+	mi := &file_wire_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14517,7 +14720,7 @@ func (x *TruncateNoticeReply) String() string {
 func (*TruncateNoticeReply) ProtoMessage() {}
 
 func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[160]
+	mi := &file_wire_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14530,7 +14733,7 @@ func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNoticeReply.ProtoReflect.Descriptor instead.
 func (*TruncateNoticeReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{160}
+	return file_wire_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *TruncateNoticeReply) GetReady() bool {
@@ -14558,7 +14761,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[161]
+	mi := &file_wire_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14570,7 +14773,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[161]
+	mi := &file_wire_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15116,7 +15319,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\fR\x05value\".\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
-	"\x04osts\x18\x02 \x01(\fR\x04osts\"\x8e\x04\n" +
+	"\x04osts\x18\x02 \x01(\fR\x04osts\"\xbd\x04\n" +
 	"\x06Config\x12\x16\n" +
 	"\x06fsname\x18\x01 \x01(\fR\x06fsname\x12\x17\n" +
 	"\afs_uuid\x18\x02 \x01(\fR\x06fsUuid\x12\x18\n" +
@@ -15132,7 +15335,8 @@ const file_wire_proto_rawDesc = "" +
 	"clock_nsec\x18\x13 \x01(\x12R\tclockNsec\x124\n" +
 	"\n" +
 	"other_keys\x18= \x03(\v2\x15.strake.wire.OtherKeyR\totherKeys\x12 \n" +
-	"\vauthorities\x18> \x01(\fR\vauthorities\x12\x18\n" +
+	"\vauthorities\x18> \x01(\fR\vauthorities\x12-\n" +
+	"\x12signing_generation\x18? \x01(\rR\x11signingGeneration\x12\x18\n" +
 	"\alineage\x182 \x01(\x06R\alineage\x12+\n" +
 	"\x04page\x18< \x01(\v2\x17.strake.wire.ConfigPageR\x04page\"?\n" +
 	"\bOtherKey\x12\x10\n" +
@@ -15588,15 +15792,30 @@ const file_wire_proto_rawDesc = "" +
 	"\x04Link\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\fR\x04name\"k\n" +
+	"\x04name\x18\x03 \x01(\fR\x04name\"\x7f\n" +
 	"\rPermitRequest\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x10\n" +
 	"\x03ost\x18\x03 \x01(\rR\x03ost\x12\x14\n" +
 	"\x05group\x18\x04 \x01(\rR\x05group\x12\x0e\n" +
-	"\x02id\x18\x05 \x01(\x04R\x02id\"1\n" +
+	"\x02id\x18\x05 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04skip\x18\x06 \x01(\rR\x04skip\"1\n" +
 	"\vPermitReply\x12\"\n" +
-	"\fcapabilities\x18\x01 \x01(\fR\fcapabilities\"\x7f\n" +
+	"\fcapabilities\x18\x01 \x01(\fR\fcapabilities\"8\n" +
+	"\x0eReissueRequest\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\rR\x04from\x12\x12\n" +
+	"\x04done\x18\x02 \x01(\rR\x04done\"q\n" +
+	"\fReissueReply\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\rR\n" +
+	"generation\x12-\n" +
+	"\atickets\x18\x02 \x03(\v2\x13.strake.wire.TicketR\atickets\x12\x12\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\"X\n" +
+	"\x06Ticket\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
+	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x12\n" +
+	"\x04mode\x18\x03 \x01(\rR\x04mode\x12\x16\n" +
+	"\x06ticket\x18\x04 \x01(\x06R\x06ticket\"\x7f\n" +
 	"\x0fFailCopyRequest\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x10\n" +
@@ -15983,7 +16202,7 @@ func file_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 162)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 165)
 var file_wire_proto_goTypes = []any{
 	(ConnectReply_Verdict)(0),    // 0: strake.wire.ConnectReply.Verdict
 	(MirrorRequest_Verb)(0),      // 1: strake.wire.MirrorRequest.Verb
@@ -16110,46 +16329,49 @@ var file_wire_proto_goTypes = []any{
 	(*ParentsReply)(nil),         // 122: strake.wire.ParentsReply
 	(*PermitRequest)(nil),        // 123: strake.wire.PermitRequest
 	(*PermitReply)(nil),          // 124: strake.wire.PermitReply
-	(*FailCopyRequest)(nil),      // 125: strake.wire.FailCopyRequest
-	(*FailCopyReply)(nil),        // 126: strake.wire.FailCopyReply
-	(*MirrorRequest)(nil),        // 127: strake.wire.MirrorRequest
-	(*MirrorReply)(nil),          // 128: strake.wire.MirrorReply
-	(*MirrorDifference)(nil),     // 129: strake.wire.MirrorDifference
-	(*Object)(nil),               // 130: strake.wire.Object
-	(*ReadRequest)(nil),          // 131: strake.wire.ReadRequest
-	(*ReadReply)(nil),            // 132: strake.wire.ReadReply
-	(*WriteRequest)(nil),         // 133: strake.wire.WriteRequest
-	(*ObjectReply)(nil),          // 134: strake.wire.ObjectReply
-	(*PunchRequest)(nil),         // 135: strake.wire.PunchRequest
-	(*FallocateRequest)(nil),     // 136: strake.wire.FallocateRequest
-	(*SeekRequest)(nil),          // 137: strake.wire.SeekRequest
-	(*GlimpseRequest)(nil),       // 138: strake.wire.GlimpseRequest
-	(*AdviseRequest)(nil),        // 139: strake.wire.AdviseRequest
-	(*ObjectSyncRequest)(nil),    // 140: strake.wire.ObjectSyncRequest
-	(*ObjectSetattrRequest)(nil), // 141: strake.wire.ObjectSetattrRequest
-	(*PrecreateRequest)(nil),     // 142: strake.wire.PrecreateRequest
-	(*PrecreateReply)(nil),       // 143: strake.wire.PrecreateReply
-	(*ListedObject)(nil),         // 144: strake.wire.ListedObject
-	(*Placement)(nil),            // 145: strake.wire.Placement
-	(*DestroyRequest)(nil),       // 146: strake.wire.DestroyRequest
-	(*HealRequest)(nil),          // 147: strake.wire.HealRequest
-	(*FetchSource)(nil),          // 148: strake.wire.FetchSource
-	(*HealReply)(nil),            // 149: strake.wire.HealReply
-	(*FenceRefusal)(nil),         // 150: strake.wire.FenceRefusal
-	(*TrashRequest)(nil),         // 151: strake.wire.TrashRequest
-	(*TrashReply)(nil),           // 152: strake.wire.TrashReply
-	(*ReclaimRequest)(nil),       // 153: strake.wire.ReclaimRequest
-	(*DelegateRequest)(nil),      // 154: strake.wire.DelegateRequest
-	(*QuotaOwner)(nil),           // 155: strake.wire.QuotaOwner
-	(*DelegateReply)(nil),        // 156: strake.wire.DelegateReply
-	(*BatchRequest)(nil),         // 157: strake.wire.BatchRequest
-	(*Change)(nil),               // 158: strake.wire.Change
-	(*BatchReply)(nil),           // 159: strake.wire.BatchReply
-	(*RecallRequest)(nil),        // 160: strake.wire.RecallRequest
-	(*RecallReply)(nil),          // 161: strake.wire.RecallReply
-	(*TruncateNotice)(nil),       // 162: strake.wire.TruncateNotice
-	(*TruncateNoticeReply)(nil),  // 163: strake.wire.TruncateNoticeReply
-	(*ParentsReply_Link)(nil),    // 164: strake.wire.ParentsReply.Link
+	(*ReissueRequest)(nil),       // 125: strake.wire.ReissueRequest
+	(*ReissueReply)(nil),         // 126: strake.wire.ReissueReply
+	(*Ticket)(nil),               // 127: strake.wire.Ticket
+	(*FailCopyRequest)(nil),      // 128: strake.wire.FailCopyRequest
+	(*FailCopyReply)(nil),        // 129: strake.wire.FailCopyReply
+	(*MirrorRequest)(nil),        // 130: strake.wire.MirrorRequest
+	(*MirrorReply)(nil),          // 131: strake.wire.MirrorReply
+	(*MirrorDifference)(nil),     // 132: strake.wire.MirrorDifference
+	(*Object)(nil),               // 133: strake.wire.Object
+	(*ReadRequest)(nil),          // 134: strake.wire.ReadRequest
+	(*ReadReply)(nil),            // 135: strake.wire.ReadReply
+	(*WriteRequest)(nil),         // 136: strake.wire.WriteRequest
+	(*ObjectReply)(nil),          // 137: strake.wire.ObjectReply
+	(*PunchRequest)(nil),         // 138: strake.wire.PunchRequest
+	(*FallocateRequest)(nil),     // 139: strake.wire.FallocateRequest
+	(*SeekRequest)(nil),          // 140: strake.wire.SeekRequest
+	(*GlimpseRequest)(nil),       // 141: strake.wire.GlimpseRequest
+	(*AdviseRequest)(nil),        // 142: strake.wire.AdviseRequest
+	(*ObjectSyncRequest)(nil),    // 143: strake.wire.ObjectSyncRequest
+	(*ObjectSetattrRequest)(nil), // 144: strake.wire.ObjectSetattrRequest
+	(*PrecreateRequest)(nil),     // 145: strake.wire.PrecreateRequest
+	(*PrecreateReply)(nil),       // 146: strake.wire.PrecreateReply
+	(*ListedObject)(nil),         // 147: strake.wire.ListedObject
+	(*Placement)(nil),            // 148: strake.wire.Placement
+	(*DestroyRequest)(nil),       // 149: strake.wire.DestroyRequest
+	(*HealRequest)(nil),          // 150: strake.wire.HealRequest
+	(*FetchSource)(nil),          // 151: strake.wire.FetchSource
+	(*HealReply)(nil),            // 152: strake.wire.HealReply
+	(*FenceRefusal)(nil),         // 153: strake.wire.FenceRefusal
+	(*TrashRequest)(nil),         // 154: strake.wire.TrashRequest
+	(*TrashReply)(nil),           // 155: strake.wire.TrashReply
+	(*ReclaimRequest)(nil),       // 156: strake.wire.ReclaimRequest
+	(*DelegateRequest)(nil),      // 157: strake.wire.DelegateRequest
+	(*QuotaOwner)(nil),           // 158: strake.wire.QuotaOwner
+	(*DelegateReply)(nil),        // 159: strake.wire.DelegateReply
+	(*BatchRequest)(nil),         // 160: strake.wire.BatchRequest
+	(*Change)(nil),               // 161: strake.wire.Change
+	(*BatchReply)(nil),           // 162: strake.wire.BatchReply
+	(*RecallRequest)(nil),        // 163: strake.wire.RecallRequest
+	(*RecallReply)(nil),          // 164: strake.wire.RecallReply
+	(*TruncateNotice)(nil),       // 165: strake.wire.TruncateNotice
+	(*TruncateNoticeReply)(nil),  // 166: strake.wire.TruncateNoticeReply
+	(*ParentsReply_Link)(nil),    // 167: strake.wire.ParentsReply.Link
 }
 var file_wire_proto_depIdxs = []int32{
 	9,   // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
@@ -16160,12 +16382,12 @@ var file_wire_proto_depIdxs = []int32{
 	8,   // 5: strake.wire.ProveRequest.mdt:type_name -> strake.wire.Position
 	8,   // 6: strake.wire.ProveRequest.ost:type_name -> strake.wire.Position
 	11,  // 7: strake.wire.ProveRequest.outdated:type_name -> strake.wire.OutdatedObject
-	130, // 8: strake.wire.OutdatedObject.object:type_name -> strake.wire.Object
+	133, // 8: strake.wire.OutdatedObject.object:type_name -> strake.wire.Object
 	8,   // 9: strake.wire.ProveReply.ost:type_name -> strake.wire.Position
 	0,   // 10: strake.wire.ConnectReply.verdict:type_name -> strake.wire.ConnectReply.Verdict
 	8,   // 11: strake.wire.ConnectReply.challenge:type_name -> strake.wire.Position
 	17,  // 12: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
-	130, // 13: strake.wire.Problem.object:type_name -> strake.wire.Object
+	133, // 13: strake.wire.Problem.object:type_name -> strake.wire.Object
 	19,  // 14: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
 	23,  // 15: strake.wire.StatfsRequest.polls:type_name -> strake.wire.OstPoll
 	10,  // 16: strake.wire.OstPoll.prove:type_name -> strake.wire.ProveRequest
@@ -16256,39 +16478,40 @@ var file_wire_proto_depIdxs = []int32{
 	33,  // 101: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
 	5,   // 102: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
 	33,  // 103: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	164, // 104: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	5,   // 105: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
-	1,   // 106: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
-	129, // 107: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
-	130, // 108: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	130, // 109: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	130, // 110: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	130, // 111: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	130, // 112: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	130, // 113: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	130, // 114: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	130, // 115: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	130, // 116: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	144, // 117: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
-	130, // 118: strake.wire.ListedObject.object:type_name -> strake.wire.Object
-	145, // 119: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
-	2,   // 120: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
-	130, // 121: strake.wire.HealRequest.object:type_name -> strake.wire.Object
-	145, // 122: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
-	148, // 123: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
-	130, // 124: strake.wire.FetchSource.object:type_name -> strake.wire.Object
-	150, // 125: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	130, // 126: strake.wire.HealReply.offer:type_name -> strake.wire.Object
-	5,   // 127: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	155, // 128: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	5,   // 129: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	158, // 130: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	6,   // 131: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	132, // [132:132] is the sub-list for method output_type
-	132, // [132:132] is the sub-list for method input_type
-	132, // [132:132] is the sub-list for extension type_name
-	132, // [132:132] is the sub-list for extension extendee
-	0,   // [0:132] is the sub-list for field type_name
+	167, // 104: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	127, // 105: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
+	5,   // 106: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
+	1,   // 107: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
+	132, // 108: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
+	133, // 109: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	133, // 110: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	133, // 111: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	133, // 112: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	133, // 113: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	133, // 114: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	133, // 115: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	133, // 116: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	133, // 117: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	147, // 118: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
+	133, // 119: strake.wire.ListedObject.object:type_name -> strake.wire.Object
+	148, // 120: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
+	2,   // 121: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
+	133, // 122: strake.wire.HealRequest.object:type_name -> strake.wire.Object
+	148, // 123: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
+	151, // 124: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
+	133, // 125: strake.wire.FetchSource.object:type_name -> strake.wire.Object
+	153, // 126: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	133, // 127: strake.wire.HealReply.offer:type_name -> strake.wire.Object
+	5,   // 128: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	158, // 129: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	5,   // 130: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	161, // 131: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	6,   // 132: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	133, // [133:133] is the sub-list for method output_type
+	133, // [133:133] is the sub-list for method input_type
+	133, // [133:133] is the sub-list for extension type_name
+	133, // [133:133] is the sub-list for extension extendee
+	0,   // [0:133] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -16302,7 +16525,7 @@ func file_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   162,
+			NumMessages:   165,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
