@@ -164,6 +164,7 @@ func (m *mds) retire(ctx context.Context, force bool) (untold []string, err erro
 func (m *mds) announceKeys() uint64 {
 	k := m.authority.Keys()
 	m.n.takeSecret(m.authority.Secret())
+	m.mgs.ExpectReconnects() // Before any connection is closed: by the followers after a rotation, and by everybody after a retirement.
 	version := m.mgs.SetKeys(k.Authorities, k.Permits)
 	rpc.Learn(m.n.net, m.mgs.Config())
 	return version

@@ -139,6 +139,9 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if m.authority.Stage().Rotating() {
+		m.mgs.ExpectReconnects() // The followers may not have taken their turns yet: see storeSecret.
+	}
 	if err := m.storeCopies(ctx); err != nil {
 		return err
 	}

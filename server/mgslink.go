@@ -41,6 +41,7 @@ func (t ownProcess) Dial(ctx context.Context, _ string) (net.Conn, error) {
 func (n *Node) newLink(i rpc.ImportOptions, o mgc.Options) (k *mgsLink, err error) {
 	k = &mgsLink{n: n, news: make(chan struct{}, 1)}
 	i.FSName, i.Target, i.UUID, i.Peer, i.Kind = n.o.Config.FSName, mgs.Name, newUUID(), n.server, rpc.KindOST
+	i.OnConnect = func(*wirepb.ConnectReply) { k.reportSoon() } // A new connection has no targets until they register again.
 	if k.imp, err = rpc.NewImport(i); err != nil {
 		return nil, err
 	}

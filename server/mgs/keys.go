@@ -2,6 +2,7 @@ package mgs
 
 import (
 	"slices"
+	"time"
 
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/rpc"
@@ -17,6 +18,14 @@ func (m *MGS) SetKeys(authorities []byte, permits permit.Keys) uint64 {
 	m.o.Guard.SetKeys(permits)
 	m.announceLocked()
 	return m.version
+}
+
+// ExpectReconnects says that the peers are about to connect anew, with new certificates. As after a failover, a peer whose connection ends within
+// returnTime has that long to come back before it is reported as down.
+func (m *MGS) ExpectReconnects() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.reconnectsUntil = time.Now().Add(returnTime)
 }
 
 // Outdated names, in order, the connected peers of release 0.2.0 or earlier. They would not hear of new keys.

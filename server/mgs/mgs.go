@@ -88,6 +88,8 @@ type MGS struct {
 	board   board                     // guarded by mu
 	journal journal                   // guarded by mu
 	unpaged map[*session]struct{}     // guarded by mu
+
+	reconnectsUntil time.Time // see ExpectReconnects; guarded by mu
 }
 
 type targetKey struct {
@@ -108,6 +110,7 @@ type record struct {
 	reported   time.Time
 	statfs     wirepb.StatfsReply
 	state      string
+	dueBack    time.Time // until when it counts as starting while it is disconnected
 	sickness   sickness
 	disk       uint64
 	integrity  *wirepb.Integrity // without its finds; replaced, never changed

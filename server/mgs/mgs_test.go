@@ -326,6 +326,26 @@ func TestReports(t *testing.T) {
 	}
 }
 
+// A server that connects anew for the sake of new keys is not down. One that was gone before stays so.
+func TestReconnectForNewKeysIsNoOutage(t *testing.T) {
+	r := start(t)
+	for n, name := range []string{"gone", "reconnects"} {
+		i := r.connected(byte(1 + n))
+		if _, err := register(t, i, request(mgs.KindOST, -1, byte(10+n), name)); err != nil {
+			t.Fatal(err)
+		}
+		if name == "reconnects" {
+			r.m.ExpectReconnects()
+		}
+		if err := i.Close(limit(t)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if all := r.m.Config().Targets; string(all[0].State) != "disconnected" || string(all[1].State) != "starting" {
+		t.Error(all)
+	}
+}
+
 // TestANewInstanceIsNews: who waits for a configuration hears of a target that serves again, once.
 func TestANewInstanceIsNews(t *testing.T) {
 	r := start(t)

@@ -17,7 +17,7 @@ import (
 // Targets report every two seconds.
 const AliveTime = 15 * time.Second
 
-// returnTime is how long after a failover the MGS takes a target without a connection for starting, and not for down.
+// returnTime is how long after a failover, or a reconnect for new keys, the MGS takes a target without a connection for starting, and not for down.
 const returnTime = 10 * time.Second
 
 // Bounds of what a peer may register.

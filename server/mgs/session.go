@@ -53,13 +53,18 @@ func (s *session) Disconnected(*rpc.Conn) {
 	m := s.m
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	var dueBack time.Time
+	if now := time.Now(); now.Before(m.reconnectsUntil) {
+		dueBack = now.Add(returnTime)
+	}
 	for _, k := range s.mine {
 		if r := m.targets[k]; r != nil && r.owner == s {
 			r.owner = nil
 			r.state = "disconnected"
+			r.dueBack = dueBack
 		}
 	}
-	m.board.disconnected(s)
+	m.board.disconnected(s, dueBack)
 	s.gone = true
 	delete(m.unpaged, s)
 	for w := range m.waiting {

@@ -52,15 +52,17 @@ type board struct {
 
 // word is what one process has said.
 type word struct {
-	name   string
-	asked  string // the name that it asked for
-	id     [16]byte
-	owner  *session // nil once its connection is gone
-	serial uint64
-	at     time.Time
-	left   bool
-	client bool   // it did not connect as a server
-	body   []byte // replaced, never changed
+	name  string
+	asked string // the name that it asked for
+	id    [16]byte
+	owner *session // nil once its connection is gone
+	// dueBack is, unless it is zero, until when the process is not reported as gone: see ExpectReconnects.
+	dueBack time.Time
+	serial  uint64
+	at      time.Time
+	left    bool
+	client  bool   // it did not connect as a server
+	body    []byte // replaced, never changed
 }
 
 // tell keeps a process's word.
@@ -86,6 +88,7 @@ func (m *MGS) tell(s *session, q *wirepb.TellRequest) (*wirepb.TellReply, error)
 	}
 	b.serial++
 	w.client, w.asked = client, string(q.Name)
+	w.dueBack = time.Time{}
 	b.bytes += len(q.Body) - len(w.body)
 	w.owner, w.serial, w.at, w.left, w.body = s, b.serial, now, len(q.Body) == 0, bytes.Clone(q.Body)
 	return &wirepb.TellReply{Name: []byte(w.name), NextMsec: uint32(b.next(now).Milliseconds())}, nil
@@ -137,6 +140,11 @@ func (b *board) next(now time.Time) time.Duration {
 func (b *board) sweep(now time.Time) {
 	var gone []*word
 	for _, w := range b.told {
+		if !w.dueBack.IsZero() && !now.Before(w.dueBack) {
+			b.serial++
+			w.serial = b.serial
+			w.dueBack = time.Time{}
+		}
 		age := now.Sub(w.at)
 		switch {
 		case w.left && age > leftTime, w.owner == nil && age > goneTime:
@@ -159,12 +167,13 @@ func (b *board) forget(w *word) {
 	delete(b.told, w.name)
 }
 
-// disconnected notes that a process cannot be reached.
-func (b *board) disconnected(s *session) {
+// disconnected notes that a process cannot be reached. dueBack is that of word.
+func (b *board) disconnected(s *session, dueBack time.Time) {
 	for _, w := range b.told {
 		if w.owner == s {
 			b.serial++
 			w.owner, w.serial = nil, b.serial
+			w.dueBack = dueBack
 		}
 	}
 }
@@ -206,7 +215,7 @@ func (m *MGS) gather(q *wirepb.GatherRequest) (*wirepb.GatherReply, error) {
 		}
 		r.Seen = w.serial
 		r.Told = append(r.Told, &wirepb.Told{Name: []byte(w.name), AgeMsec: uint64(now.Sub(w.at).Milliseconds()),
-			Gone: w.owner == nil, Left: w.left, Client: w.client, Body: w.body})
+			Gone: w.owner == nil && w.dueBack.IsZero(), Left: w.left, Client: w.client, Body: w.body})
 	}
 	return r, nil
 }

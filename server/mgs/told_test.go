@@ -3,6 +3,7 @@ package mgs
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strakefs/strake/fs/rpc"
@@ -50,7 +51,7 @@ func TestNewsOnly(t *testing.T) {
 		t.Errorf("nothing is new, and %v came", told)
 	}
 	tellAs(t, m, a, 1, "n1:/mnt", "three")
-	m.board.disconnected(b)
+	m.board.disconnected(b, time.Time{})
 	told, seen = gatherAll(t, m, seen)
 	if len(told) != 2 || string(told[0].Body) != "three" || !told[1].Gone || string(told[1].Body) != "two" {
 		t.Errorf("%v", told)
@@ -59,6 +60,22 @@ func TestNewsOnly(t *testing.T) {
 	if told, _ = gatherAll(t, m, seen); len(told) != 1 || !told[0].Left {
 		t.Errorf("%v", told)
 	}
+}
+
+func TestProcessThatIsDueBackIsNotGoneYet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, s := newBoard(), &session{kind: rpc.KindOST}
+		tellAs(t, m, s, 1, "n1", "one")
+		m.board.disconnected(s, time.Now().Add(returnTime))
+		told, seen := gatherAll(t, m, 0)
+		if len(told) != 1 || told[0].Gone {
+			t.Errorf("at once: %v", told)
+		}
+		time.Sleep(returnTime)
+		if told, _ = gatherAll(t, m, seen); len(told) != 1 || !told[0].Gone {
+			t.Errorf("when it is overdue: %v", told)
+		}
+	})
 }
 
 // A name belongs to the process that has it until that is silent; started again it gets its name back.
@@ -73,7 +90,7 @@ func TestNamesBelongToProcesses(t *testing.T) {
 	if got := tellAs(t, m, b, 1, "n:/mnt", "x"); got != "n:/mnt" {
 		t.Errorf("over a new connection it is %q", got)
 	}
-	m.board.disconnected(b)
+	m.board.disconnected(b, time.Time{})
 	if got := tellAs(t, m, a, 3, "n:/mnt", "z"); got != "n:/mnt" {
 		t.Errorf("started again it is %q", got)
 	}
@@ -100,7 +117,7 @@ func TestBoardIsBounded(t *testing.T) {
 	for i := range 10_000 {
 		s := &session{kind: rpc.KindOST}
 		tellAs(t, m, s, byte(i), fmt.Sprint("c", i), "x")
-		m.board.disconnected(s)
+		m.board.disconnected(s, time.Time{})
 	}
 	m.board.sweep(time.Now())
 	if n := len(m.board.told); n > goneMax {

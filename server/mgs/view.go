@@ -40,7 +40,8 @@ func (m *MGS) targetLocked(r *record, replicas [][]byte) *wirepb.Target {
 		RolledBack: r.rolledBack, Duplicate: r.duplicate(), Away: r.sickness.away,
 	}
 	afterFailover := len(replicas) > 0 && time.Since(m.opened) < returnTime
-	if (r.state == "" || r.state == "disconnected") && afterFailover {
+	expected := afterFailover || time.Now().Before(r.dueBack)
+	if (r.state == "" || r.state == "disconnected") && expected {
 		t.State = []byte("starting")
 	}
 	if r.state != "starting" {
