@@ -6,6 +6,8 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+
+	"github.com/strakefs/strake/fs/rpc"
 )
 
 // This file decides whose signatures count while the authority's key is replaced, and afterwards.
@@ -101,9 +103,14 @@ type otherGenerationError struct{ peer, own uint32 }
 // Error implements error.
 func (e otherGenerationError) Error() string {
 	if e.peer > e.own {
-		return fmt.Sprintf("the file system's keys were replaced %d times since this node has got its certificate: start it with a new token", e.peer-e.own)
+		return fmt.Sprintf("%v %d times since this node has got its certificate: start it with a new token", rpc.ErrKeysReplaced, e.peer-e.own)
 	}
 	return fmt.Sprintf("the peer's certificate is from generation %d of the file system's keys, and generation %d is in use", e.peer, e.own)
+}
+
+// Is matches rpc.ErrKeysReplaced if the peer is ahead.
+func (e otherGenerationError) Is(target error) bool {
+	return target == rpc.ErrKeysReplaced && e.peer > e.own
 }
 
 // trusted is what the holder of the credential trusts until a configuration tells it more. A stored credential does not say whether the

@@ -221,6 +221,9 @@ func (m *MGC) First(ctx context.Context, ready func(*wirepb.Config) bool) (*wire
 	if status.Of(err) == status.Refused {
 		return nil, err
 	}
+	if errors.Is(err, rpc.ErrKeysReplaced) { // No server would take this node, so the saved configuration is of no use.
+		return nil, fmt.Errorf("%w, and this node has missed that: start it with a new token", rpc.ErrKeysReplaced)
+	}
 	if c, saveErr := m.Saved(); saveErr == nil && ready(c) {
 		m.o.Log.Warn("the MGS does not answer, starting from the configuration kept", "err", err)
 		m.applyParams()

@@ -33,6 +33,10 @@ const (
 // ErrOtherFileSystem is wrapped by the error of Connect if no leader was found and another file system has replied at a replica's address.
 var ErrOtherFileSystem = errors.New("another file system is served there")
 
+// ErrKeysReplaced is wrapped by the error of Connect if a server has keys that are too new for this node's certificate. That is the server's
+// unproven word, so the import goes on trying.
+var ErrKeysReplaced = errors.New("the file system's keys were replaced")
+
 var errPredatesGroup = errors.New("this MDS was put back to a state from before it had replicas: if that is meant, run strake restore on its directory")
 
 var errNewAddresses = errors.New("the addresses have changed")
@@ -157,8 +161,13 @@ func (d *driver) findLeader(ctx context.Context) (string, error) {
 			if errors.Is(r.err, ErrOtherFileSystem) && !errors.Is(failure, ErrOtherFileSystem) {
 				failure = fmt.Errorf("%w (%s: %w)", failure, r.address, r.err)
 			}
+			last := fmt.Errorf("%w (last tried %s: %s)", failure, r.address, r.err.Error())
+			if errors.Is(r.err, ErrKeysReplaced) { // Then this node cannot tell whether there is a leader.
+				failure = r.err
+				last = r.err
+			}
 			i.mu.Lock()
-			i.lastErr = fmt.Errorf("rpc: %s at %s: %w (last tried %s: %s)", i.o.Target, all, failure, r.address, r.err.Error())
+			i.lastErr = fmt.Errorf("rpc: %s at %s: %w", i.o.Target, all, last)
 			i.mu.Unlock()
 		case <-i.kick:
 			i.mu.Lock()

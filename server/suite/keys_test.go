@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/server/authority"
@@ -180,7 +181,7 @@ func TestRecoveryAfterRetiring(t *testing.T) {
 	must(t, closed.Close()) // Its locks stay cached.
 
 	for _, command := range keyCommands(t) {
-		run(t, "", slices.Concat([]string{builtBinary}, command, []string{"--data", c.node(t, "mds").data[0]})...)
+		run(t, "", slices.Concat([]string{builtBinary}, command, []string{"--sock", c.node(t, "mds").sock(t)})...)
 	}
 	reopened := open("reopened", os.O_RDWR|os.O_APPEND)
 	for _, name := range []string{"oss0", "oss1", "mds"} {
@@ -208,7 +209,7 @@ func TestRecoveryAfterRetiring(t *testing.T) {
 // key runs strake key at the MDS of a cluster without replicas, and wants an exit status and a text.
 func (c *cluster) key(t *testing.T, status int, want string, args ...string) {
 	t.Helper()
-	out, err := output("", slices.Concat([]string{builtBinary, "key"}, args, []string{"--data", c.node(t, "mds").data[0]})...)
+	out, err := output("", slices.Concat([]string{builtBinary, "key"}, args, []string{"--sock", c.node(t, "mds").sock(t)})...)
 	if cmdStatus(err) != status || !regexp.MustCompile(want).MatchString(out) {
 		t.Fatalf("key %v: %v, want status %d and %q: %s", args, err, status, want, out)
 	}
@@ -223,7 +224,7 @@ func (c *cluster) pauseClientOverRestart(t *testing.T) (resume func()) {
 	mds.kill(t)
 	mds.again(t)
 	must(t, poll(startTimeout, func() error {
-		if out, err := output("", builtBinary, "key", "status", "--data", mds.data[0]); err != nil {
+		if out, err := output("", builtBinary, "key", "status", "--sock", mds.sock(t)); err != nil {
 			return retry("key status: %s", out)
 		}
 		return nil
@@ -237,7 +238,7 @@ func TestRetiringWaitsForMounts(t *testing.T) {
 	c := newCluster(t, layoutProcesses, clusterOptions{tls: true})
 	c.key(t, 0, "still trusted", "rotate")
 	must(t, poll(startTimeout, func() error {
-		if out := run(t, "", builtBinary, "key", "status", "--data", c.node(t, "mds").data[0]); strings.Count(out, "\n") != 2 {
+		if out := run(t, "", builtBinary, "key", "status", "--sock", c.node(t, "mds").sock(t)); strings.Count(out, "\n") != 2 {
 			return retry("key status: %s", out)
 		}
 		return nil
@@ -273,6 +274,29 @@ func TestMountOfTheBaselineHoldsUpTheKeys(t *testing.T) {
 	client.again(t)
 	must(t, c.waitMounted())
 	shell(t, c.mnt, "seq 500000 | cmp - f")
+}
+
+// TestNodeThatMissedTwoRotationsNamesTheKeys: it must not blame the replicas, which are sound.
+func TestNodeThatMissedTwoRotationsNamesTheKeys(t *testing.T) {
+	g := newThreeHosts(t, clusterOptions{clients: 1}, "")
+	client := g.client(t, 0)
+	client.terminate(t)
+	for range 2 {
+		g.mustStrake(g.hosts[0], 0, "still trusted", "key", "rotate")
+		g.mustStrake(g.hosts[0], 0, "make a backup", "key", "retire", "--wait", "--force")
+	}
+	must(t, client.start())
+	select {
+	case <-client.done:
+	case <-time.After(20 * time.Second):
+		t.Fatalf("it still tries: %s", client.lastRun())
+	}
+	client.cmd = nil // It has ended as it should.
+	if said := string(client.lastRun()); !strings.Contains(said, "keys were replaced") || strings.Contains(said, "majority") {
+		t.Error(said)
+	}
+	g.renewToken()
+	g.startClient(t, 0)
 }
 
 // TestRestoreFromBeforeARotation follows docs/security.md: with new tokens, all nodes are who they were.
