@@ -78,10 +78,13 @@ func NewAlertCommand() *cobra.Command {
 			if err == nil && len(all) == 0 {
 				return errors.New("there is no destination: see strake alert add --help")
 			}
-			for _, d := range all {
-				err = errors.Join(err, h.testDestination(c, d.Name))
+			if err != nil {
+				return err
 			}
-			return err
+			for _, d := range all {
+				names = append(names, d.Name)
+			}
+			return eachDestination(names, func(name string) error { return h.testDestination(c, name) })
 		},
 	}
 	remove := &cobra.Command{
@@ -105,4 +108,17 @@ func (h *home) testDestination(c *cobra.Command, name string) error {
 	}
 	_, err = fmt.Fprintf(c.OutOrStdout(), "%s has taken a test from %s\n", name, r.Node)
 	return err
+}
+
+// eachDestination tries all names. Its error has the failures on one line.
+func eachDestination(names []string, try func(name string) error) (failed error) {
+	for _, name := range names {
+		err := try(name)
+		if failed == nil {
+			failed = err
+		} else if err != nil {
+			failed = fmt.Errorf("%w; %w", failed, err)
+		}
+	}
+	return failed
 }

@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
@@ -26,5 +27,17 @@ func TestNeighbours(t *testing.T) {
 		if got := neighbours(auth.Node{Address: c.address}, all); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
+	}
+}
+
+func TestFailedTestsOfAlertsAreSetApart(t *testing.T) {
+	err := eachDestination([]string{"a", "ok", "b"}, func(name string) error {
+		if name == "ok" {
+			return nil
+		}
+		return errors.New(name + " refused")
+	})
+	if err == nil || err.Error() != "a refused; b refused" {
+		t.Errorf("got %q", err)
 	}
 }

@@ -115,6 +115,10 @@ func (m *maintainer) leave(c *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	m.wait = false
+	if left, err := m.ask(c, maintenance.Status); err == nil && left.Window != nil { // The host has left, whether or not this can be told.
+		fmt.Fprintln(c.ErrOrStderr(), "warning:", phrase.Printable(left.Window.String()))
+	}
 	return m.report(c, &v, v.Host.String()+said)
 }
 

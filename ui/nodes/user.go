@@ -66,7 +66,7 @@ func (h *home) giveSecret(c *cobra.Command, q manage.Request, withToken bool) er
 	if _, err := h.manage(c.Context(), preview); err != nil { // Nobody should type a password for a request that is refused.
 		return err
 	}
-	said := "account " + q.Account.Name + " takes the password"
+	said := q.Account.Name + " can log in with that password at the dashboards of the MDS and its replicas"
 	if withToken {
 		said, q.Account.TokenHash = account.NewToken()
 	} else {
