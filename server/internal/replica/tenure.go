@@ -131,6 +131,7 @@ func (g *Group) takeOver(n *node, l *leadership) {
 	}
 	n.mu.Lock()
 	last, cause := n.state.Serving, n.causeLocked()
+	failover := n.state.Released == "" && !n.vacancy.since.IsZero()
 	n.mu.Unlock()
 	for end := l.elected + waitOutTicks*g.o.tick; last != 0 && last != n.id && g.o.now() < end; {
 		if !sleep(g.ctx, end-g.o.now()) {
@@ -146,7 +147,11 @@ func (g *Group) takeOver(n *node, l *leadership) {
 		n.end(fmt.Errorf("the MDT was started %d times: transnos are used up", v.Starts))
 	} else if v.leading == l && g.tables.catchUp(g.ctx, n, v.state) {
 		g.o.Log.Info("this replica leads", "cause", cause, "starts", v.Starts)
-		g.o.Stats.Note(stats.Event{Kind: stats.EventNode, Subject: election.Leader, Title: "became the leader of the replicas", Cause: cause})
+		event := stats.Event{Kind: stats.EventNode, Subject: election.Leader, Title: "became the leader of the replicas", Cause: cause}
+		if failover {
+			event.Trouble = 1
+		}
+		g.o.Stats.Note(event)
 		g.serve(&Tenure{Device: dev, LostSince: v.LostSince, Forced: v.Forced, n: n, l: l}, v.Starts)
 	}
 }

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/storetest"
@@ -81,6 +83,44 @@ func TestSuccessorWaitsOutTheLeaseUnlessReleased(t *testing.T) {
 		s.await("a successor", func() bool { _, next = s.leader(); return next != old })
 		if until := bootTime(old.l.until.Load()); next.l.elected >= until || h.o.now() < until {
 			t.Errorf("elected at %v and serving at %v: want the end of the old lease, %v, in between", next.l.elected, h.o.now(), until)
+		}
+	})
+}
+
+func TestEventOfALeaderThatDiedIsTrouble(t *testing.T) {
+	withThree(t, func(t *testing.T, s *sim) {
+		for _, h := range s.hosts {
+			h.stop()
+			h.o.Stats = stats.NewRegistry()
+			h.start()
+			s.settle()
+		}
+		succession := func(end func(leader *host)) stats.Event {
+			leader, old := s.leader()
+			end(leader)
+			var next *Tenure
+			s.await("a successor", func() bool {
+				leader, next = s.leader()
+				return next != old
+			})
+			events := leader.o.Stats.Events(0)
+			return events[len(events)-1]
+		}
+		planned := succession(func(leader *host) {
+			other := s.hosts[(slices.Index(s.hosts, leader)+1)%len(s.hosts)]
+			must(t, leader.g.Transfer(t.Context(), other.o.Name))
+		})
+		if planned.Trouble != 0 {
+			t.Errorf("after a hand-over: %+v", planned)
+		}
+		s.settle()
+		var dead string
+		failover := succession(func(leader *host) {
+			dead = leader.o.Name
+			leader.crash()
+		})
+		if failover.Trouble == 0 || !strings.Contains(failover.Cause, dead) {
+			t.Errorf("after the death of %s: %+v", dead, failover)
 		}
 	})
 }
