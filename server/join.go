@@ -252,6 +252,7 @@ func withTargets(nodes []auth.Node, c *wirepb.Config, group *membership.Status) 
 		for _, r := range group.Replicas {
 			if r.Node == node.Name && node.ID == auth.FormatID(auth.HomeID) {
 				address, node.Address = r.Address, redundancy.HostOf(r.Address)
+				node.Replica = r.ID
 			}
 		}
 		for _, t := range served[node.ID] {

@@ -96,4 +96,6 @@ type Node struct {
 	Joined  time.Time `json:"joined,omitzero"`
 	Expires time.Time `json:"expires,omitzero"`
 	Targets []string  `json:"targets,omitempty"`
+	// Replica is a replica's number in its group, and 0 for other nodes. All replicas have HomeID in their certificates.
+	Replica uint64 `json:"replica,omitempty"`
 }

@@ -68,6 +68,8 @@ const (
 
 // Replica is one member of a group.
 type Replica struct {
+	// ID numbers the members of a group. It is 0 for an MDS that never had replicas, and from a leader of release 0.2.0.
+	ID      uint64 `json:"id,omitempty"`
 	Node    string `json:"node"`
 	Address string `json:"address"`
 	Role    Role   `json:"role"`

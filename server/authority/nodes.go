@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/strakefs/strake/fs/auth"
@@ -63,6 +64,8 @@ func (a *Authority) namedLocked(name string) (found []*node) {
 // findLocked finds a node by number or name. A number need not be known: a restore may have lost it.
 func (a *Authority) findLocked(name string) (node, error) {
 	id, named := parseID(name), a.namedLocked(name)
+	isReplicaID := strings.HasPrefix(name, auth.FormatID(auth.HomeID)+".")
+	isReplicaName := len(a.homeNames()) > 1 && slices.Contains(a.homeNames(), name)
 	switch {
 	case a.nodes[id] != nil:
 		return *a.nodes[id], nil
@@ -70,8 +73,8 @@ func (a *Authority) findLocked(name string) (node, error) {
 		return *named[0], nil
 	case len(named) > 1:
 		return node{}, status.Errorf(status.Invalid, "%d nodes are called %s: give the ID that strake node list shows", len(named), name)
-	case len(a.homeNames()) > 1 && slices.Contains(a.homeNames(), name):
-		return node{}, status.Errorf(status.Invalid, "node %s is a replica, which holds the authority's key: run lctl replica_remove, then strake key rotate", name)
+	case isReplicaID, isReplicaName:
+		return node{}, status.Errorf(status.Invalid, "node %.80s is a replica, which holds the authority's key: run lctl replica_remove, then strake key rotate", name)
 	case id == auth.HomeID || name == a.o.Name:
 		return node{}, status.Errorf(status.Invalid, "node %s is the authority itself, and cannot be revoked", a.o.Name)
 	case id != 0:

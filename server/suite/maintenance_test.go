@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -83,6 +84,11 @@ func TestMaintenanceSaysNoWhileAHostHasTheLastCopy(t *testing.T) {
 	if !regexp.MustCompile(`(?m)^mds1 .* 127\.0\.0\.1 .* strake-MDT0000,strake-OST0001$`).MatchString(list) {
 		t.Errorf("node list:\n%s", list)
 	}
+	ids := regexp.MustCompile(`\b0{15}1\.\d+`).FindAllString(list, -1)
+	if len(slices.Compact(slices.Sorted(slices.Values(ids)))) != 3 {
+		t.Fatalf("the replicas have no IDs of their own:\n%s", list)
+	}
+	g.mustStrake(g.hosts[1], 1, "lctl replica_remove", "node", "revoke", ids[0])
 
 	g.ctl(g.hosts[0], "deactivate", "-P", "strake-OST0001")
 	g.mustStrake(g.hosts[0], 1, "would have no usable copy", "maintenance", "check", g.hosts[0].name)
@@ -104,6 +110,9 @@ func TestMaintenanceSaysNoWhileAHostHasTheLastCopy(t *testing.T) {
 	if entered.Load() != 1 {
 		t.Fatalf("%d of three administrators have got a yes", entered.Load())
 	}
+	window := g.mustStrake(g.hosts[0], 0, "is in maintenance", "maintenance", "status")
+	other := slices.IndexFunc(g.hosts, func(h *replicaHost) bool { return !strings.HasPrefix(window, h.name) })
+	g.mustStrake(g.hosts[0], 0, "warning: "+strings.TrimSpace(window), "maintenance", "leave", g.hosts[other].name)
 	for _, h := range g.hosts {
 		g.mustStrake(h, 0, "in service", "maintenance", "leave", "--wait", h.name)
 	}

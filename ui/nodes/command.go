@@ -160,7 +160,11 @@ func printNodes(to io.Writer, list []auth.Node) error {
 		if !n.Expires.IsZero() {
 			expires = n.Expires.UTC().Format(time.RFC3339)
 		}
-		fmt.Fprintln(w, strings.Join([]string{n.Name, n.Roles, n.State, root, cmp.Or(n.Address, "-"), expires, n.ID, cmp.Or(strings.Join(n.Targets, ","), "-")}, "\t"))
+		id := n.ID
+		if n.Replica != 0 {
+			id = fmt.Sprintf("%s.%d", n.ID, n.Replica)
+		}
+		fmt.Fprintln(w, strings.Join([]string{n.Name, n.Roles, n.State, root, cmp.Or(n.Address, "-"), expires, id, cmp.Or(strings.Join(n.Targets, ","), "-")}, "\t"))
 	}
 	return w.Flush()
 }

@@ -81,7 +81,7 @@ func (n *node) reportsLocked(p *peer) bool {
 
 // describe is a member of which nothing is heard.
 func (m member) describe() membership.Replica {
-	return membership.Replica{Node: m.Name, Address: m.Addresses[0], Role: membership.Down, Voter: m.Voter}
+	return membership.Replica{ID: m.ID, Node: m.Name, Address: m.Addresses[0], Role: membership.Down, Voter: m.Voter}
 }
 
 func (n *node) broadcastLocked() {
