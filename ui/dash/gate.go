@@ -168,11 +168,11 @@ func (g *gate) checkPassword(r *http.Request, b *loginBody, now time.Time) (who 
 		who, right = secretHolder(), g.secrets.isPassword(b.Secret)
 	} else {
 		who, right = g.book(r.Context(), true).ByPassword(b.User, b.Secret)
-		wrong = "no account has that name and password; accounts are valid on the dashboards of the MDS and its replicas"
+		wrong = "no account has that name and password"
 	}
 	if !right {
 		g.failed(from, now)
-		return who, echo.NewHTTPError(http.StatusUnauthorized, wrong)
+		return who, g.refuse(wrong)
 	}
 	return who, nil
 }

@@ -28,6 +28,14 @@ func (g *gate) book(ctx context.Context, fresh bool) account.Book {
 	return book
 }
 
+// refuse is the error of a failed login. A process without accounts says so.
+func (g *gate) refuse(why string) error {
+	if g.accounts == nil {
+		why += "; accounts are valid only on the dashboards of the MDS and its replicas"
+	}
+	return echo.NewHTTPError(http.StatusUnauthorized, why)
+}
+
 // isCurrent reports whether an account is still as it was when it logged in.
 func (g *gate) isCurrent(ctx context.Context, a account.Account) bool {
 	if a == secretHolder() {
@@ -104,11 +112,11 @@ func (g *gate) identify(r *http.Request, who access, now time.Time) (nobody acco
 			return nobody, tooMany(wait)
 		}
 		g.failed(addressOf(r), now)
-		return nobody, echo.NewHTTPError(http.StatusUnauthorized, "the token is no account's, and not the one in "+g.secrets.hint())
+		return nobody, g.refuse("the token is that of no account here, and not the one in " + g.secrets.hint())
 	}
 	l := g.session(r, now)
 	if l == nil {
-		return nobody, echo.NewHTTPError(http.StatusUnauthorized, "log in first, with an account or with what is in "+g.secrets.hint())
+		return nobody, g.refuse("log in first, with an account or with what is in " + g.secrets.hint())
 	}
 	if who == forAdmins && subtle.ConstantTimeCompare([]byte(r.Header.Get(csrfHeader)), []byte(l.csrf)) != 1 {
 		return nobody, echo.NewHTTPError(http.StatusForbidden, "the header "+csrfHeader+" is not that of the session; log in again")

@@ -208,3 +208,28 @@ func TestPanicOfAForwardedRequestIsAnError(t *testing.T) {
 		t.Error("no error")
 	}
 }
+
+func TestRefusalSaysWhereAccountsAreValid(t *testing.T) {
+	s, err := New(Options{Registry: stats.NewRegistry(), Log: slog.New(slog.DiscardHandler), Listen: "127.0.0.1:0", Dir: t.TempDir()})
+	if err == nil {
+		err = s.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	token, _ := account.NewToken()
+	bearer := httptest.NewRequest(http.MethodGet, "/", nil)
+	bearer.Header.Set("Authorization", "Bearer "+token)
+	plain := httptest.NewRequest(http.MethodGet, "/", nil)
+	refusals := map[string]error{}
+	_, refusals["a bearer token"] = s.gate.identify(bearer, forAdmins, s.now())
+	_, refusals["no login"] = s.gate.identify(plain, forAdmins, s.now())
+	_, _, refusals["a token as the secret"] = s.gate.enter(plain, &loginBody{Secret: token}, s.now())
+	_, _, refusals["a password"] = s.gate.enter(plain, &loginBody{User: "ann", Secret: "a password"}, s.now())
+	for name, err := range refusals {
+		if err == nil || !strings.Contains(err.Error(), "accounts are valid only on the dashboards of the MDS and its replicas") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
