@@ -110,7 +110,7 @@ func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags ui
 	var a attr.Attr
 	uncounted := *who
 	uncounted.Job = nil
-	h, err := c.open(ctx, &uncounted, f, opening{flags: flags, thread: who.PID, job: who.Job, adopted: true}, &a)
+	h, err := c.open(ctx, &uncounted, f, opening{flags: flags, thread: who.PID, job: who.Job, uid: who.UID, gid: who.GID, adopted: true}, &a)
 	if err != nil {
 		return nil, err
 	}
@@ -138,6 +138,7 @@ func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags ui
 
 // ServeDeferred prepares the handle of a new, unnamed inode for a file that the kernel has open already, past its page cache. who has opened it.
 func (h *Handle) ServeDeferred(who *mdc.Caller) {
+	h.setOpener(who.UID, who.Job)
 	h.in.file.SetJob(who.Job)
 	h.in.file.SetUser(who.UID)
 	h.in.file.SetGroup(who.GID)

@@ -35,6 +35,9 @@ type Handle struct {
 	forced bool
 	// thread has opened it.
 	thread uint32
+	// user is one more than that thread's uid, and job its job.
+	user uint32
+	job  []byte
 	// caches says that it uses the kernel's pages, and readsPages that it can read them: see UsePages.
 	caches, readsPages bool
 	atime              Atime

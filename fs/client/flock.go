@@ -38,9 +38,15 @@ func (l *Flock) owner() flockOwner {
 	return flockOwner{l.Owner, ldlm.Posix}
 }
 
+// setOpener says whom the MDT shows with the handle's locks. The kernel does not always name the user of a lock request.
+func (h *Handle) setOpener(uid uint32, job []byte) {
+	h.user = uid + 1
+	h.job = job
+}
+
 func (h *Handle) flockRequest(l *Flock) ldlm.FlockRequest {
 	return ldlm.FlockRequest{
-		Res: ldlm.FlockRes(h.in.fid), Op: l.Op, Wait: l.Wait,
+		Res: ldlm.FlockRes(h.in.fid), Op: l.Op, Wait: l.Wait, By: ldlm.NewAsker(h.user, h.job),
 		Range: ldlm.FlockRange{
 			Extent: l.Extent, Owner: ldlm.FlockOwner{Owner: l.Owner, Class: l.owner().class}, PID: l.PID,
 		},

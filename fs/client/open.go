@@ -44,6 +44,7 @@ func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening
 			c.openAhead.used(f)
 		}
 		if o.shared != nil {
+			head.SetUser(who.UID)
 			head.Reopened(who.Job)
 			return c.opened(ctx, e, in, &o, a)
 		}
@@ -155,10 +156,12 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		write: writable(flags), atime: c.atimePolicy(&e.Attr, flags), epoch: o.epoch, thread: o.thread, squashed: e.Squashed,
 		sync: c.opts.Sync || flags&(syscall.O_SYNC|syscall.O_DSYNC) != 0 || e.Attr.Flags&attr.FlagSync != 0,
 	}
+	h.setOpener(o.uid, o.job)
 	h.expectCachedReads(e, flags)
 	if e.HasData {
 		head := c.heads.Open(in.fid)
 		defer head.Close() // The file has it in use by then.
+		head.SetUser(o.uid)
 		head.Opened(ctx, e, o.job)
 	}
 	err := in.attach(ctx, e)

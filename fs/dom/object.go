@@ -33,6 +33,8 @@ type Object struct {
 	starting atomic.Bool
 	// losses counts the times that a lock was lost. Written with mu held.
 	losses atomic.Uint32
+	// user is one more than the uid that has opened the file last.
+	user atomic.Uint32
 
 	mu sync.Mutex
 	// busy is closed when the request on its way has ended; nil for none. That request alone uses buf. guarded by mu

@@ -65,6 +65,16 @@ func (o *Object) takeLocked(e *mdc.Entry) {
 	}
 }
 
+// SetUser says who works on the file from now on. The MDT shows that with the file's lock.
+func (o *Object) SetUser(uid uint32) { o.user.Store(uid + 1) }
+
+// asker is for whom the lock is asked.
+func (o *Object) asker() ldlm.Asker {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return ldlm.NewAsker(o.user.Load(), o.job)
+}
+
 // Reopened is Opened for an open that sends no request.
 func (o *Object) Reopened(job []byte) {
 	o.mu.Lock()

@@ -45,6 +45,7 @@ func (o *Object) acquire(ctx context.Context, r lockcache.Request, p *Pin) error
 	r.Res = ldlm.InodeRes(o.fid)
 	r.Bits = ldlm.DOM
 	r.Leaving = r.LeavingModes != 0
+	r.By = o.asker()
 	for {
 		losses := o.losses.Load()
 		g, err := o.set.locks.Acquire(ctx, &r)

@@ -18,6 +18,7 @@
 //   - contended: so many real conflicts in a window that reading and writing without locks is better.
 //   - early cancel: cancels of one's own locks that travel with the request that would call them back.
 //   - SLV, pool: server lock volume, and the two halves of what keeps the number of locks near a server's memory.
+//   - asker: the user and job for whom a lock was asked. All processes of a client use the lock afterwards.
 //   - pinned: in use on a client. Unused locks are in the LRU.
 //
 // # Invariants

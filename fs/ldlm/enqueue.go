@@ -29,6 +29,8 @@ type Request struct {
 	KnownSize uint64
 	// Cancels are locks of Client to cancel first (early lock cancel).
 	Cancels []Handle
+	// By is for whom it is asked. A mirror does not keep that.
+	By Asker
 	// Data is the caller's own; effects bring it back.
 	Data any
 }
@@ -125,6 +127,7 @@ func (ns *Namespace) Enqueue(now time.Duration, r *Request, fx *Effects) Reply {
 		return Reply{Outcome: Denied, Status: status.NoMemory}
 	}
 	l.fill(r)
+	l.asker = sh.internLocked(&r.By)
 	if l.flags&Own != 0 {
 		res.own++
 	}

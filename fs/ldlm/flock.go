@@ -34,6 +34,7 @@ type FlockRequest struct {
 	Range  FlockRange // Write is taken from Op; BSD locks take the whole file whatever it says
 	Wait   bool       // F_SETLKW, flock without LOCK_NB
 	Remote Handle
+	By     Asker
 	Data   any
 }
 
@@ -109,6 +110,7 @@ func (s *step) flock(res *resource, r *FlockRequest) FlockReply {
 			return FlockReply{Outcome: Granted}
 		}
 	}
+	r.Range.asker = s.sh.internLocked(&r.By)
 	holder, conflict := t.Conflict(&r.Range)
 	switch {
 	case !conflict:
@@ -154,6 +156,7 @@ func (l *lock) fillFlock(r *FlockRequest) {
 	l.remote, l.data = r.Remote, r.Data
 	l.ext, l.req = r.Range.Extent, r.Range.Extent
 	l.owner, l.pid = r.Range.Owner.Owner, r.Range.PID
+	l.asker = r.Range.asker
 	l.bits = Bits(r.Range.Owner.Class)
 	l.mode = PR
 	if r.Range.Write {
@@ -169,7 +172,7 @@ func (l *lock) flockOwner() FlockOwner {
 }
 
 func (l *lock) flockRange() FlockRange {
-	return FlockRange{Extent: l.ext, Owner: l.flockOwner(), PID: l.pid, Write: l.mode == PW}
+	return FlockRange{Extent: l.ext, Owner: l.flockOwner(), PID: l.pid, Write: l.mode == PW, asker: l.asker}
 }
 
 // reprocessFlock grants waiting requests that nothing held keeps out any more, in order, until a pass grants none (a

@@ -36,6 +36,7 @@ type FlockRange struct {
 	Owner FlockOwner
 	PID   uint32
 	Write bool
+	asker askerID // on a server
 }
 
 func (r *FlockRange) conflicts(q *FlockRange) bool {

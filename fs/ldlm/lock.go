@@ -120,6 +120,7 @@ type lock struct {
 	newBits Bits // converting
 	flags   Flags
 	marks   mark
+	asker   askerID // server
 	state   state
 	height  int8
 }

@@ -79,6 +79,7 @@ type shard struct {
 	called  list
 	waiting int // locks that wait, in all queues
 	count   Counts
+	askers  askerTable
 	again   []*resource // scratch of Evict
 	passed  []*lock     // scratch of reprocess
 	// calm is when the last conflict here will have stopped counting as recent.

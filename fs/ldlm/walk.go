@@ -27,7 +27,9 @@ type LockInfo struct {
 	PID    uint32 // of an application's lock
 	// Cause is the client for whose operation the server has or wants the lock; Local for none, and for the clients' own locks.
 	Cause ClientID
-	Data  any
+	// By is for whom the lock was asked, on a server.
+	By   Asker
+	Data any
 }
 
 func (l *lock) cause() ClientID {
@@ -37,11 +39,11 @@ func (l *lock) cause() ClientID {
 	return ClientID(l.owner)
 }
 
-func (l *lock) info() LockInfo {
+func (l *lock) info(askers *askerTable) LockInfo {
 	return LockInfo{Handle: l.handle, Remote: l.remote, Client: l.client, Res: l.res.id, Desc: l.desc(), Asked: l.req,
 		Flags: l.flags, Granted: l.state == stateGranted || l.state == stateCancelling, Blocked: l.has(markBlocked),
 		Revoked: l.has(markRevoked), Pins: l.pins, Unused: l.has(markListed) && !l.has(markBlocked), Since: l.stamp, PID: l.pid,
-		Cause: l.cause(), Data: l.data}
+		Cause: l.cause(), By: askers.get(l.asker), Data: l.data}
 }
 
 // Lock returns a copy of a client's lock.
@@ -53,7 +55,7 @@ func (ns *Namespace) Lock(client ClientID, h Handle) (LockInfo, bool) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if l := sh.locks.find(h, client); l != nil {
-		return l.info(), true
+		return l.info(&sh.askers), true
 	}
 	return LockInfo{}, false
 }
@@ -66,7 +68,7 @@ func (ns *Namespace) Locks(client ClientID, to []LockInfo) []LockInfo {
 		sh.mu.Lock()
 		if mine := sh.clients[client]; mine != nil {
 			for l := mine.head; l != nil; l = l.links[linkClient].next {
-				to = append(to, l.info())
+				to = append(to, l.info(&sh.askers))
 			}
 		}
 		sh.mu.Unlock()
@@ -119,25 +121,27 @@ func (ns *Namespace) Resource(now time.Duration, id ResID) (ResourceInfo, bool) 
 	if res == nil {
 		return ResourceInfo{}, false
 	}
-	return res.info(now, true), true
+	return res.infoWithLocks(now, &sh.askers), true
 }
 
-func (r *resource) info(now time.Duration, locks bool) ResourceInfo {
+func (r *resource) info(now time.Duration) ResourceInfo {
 	i := ResourceInfo{Res: r.id, Granted: int(r.nGranted), Waiting: int(r.waiting.n), Converting: len(r.converting),
 		Conflicts: r.contention.now + r.contention.prev, Contended: now < r.contention.until}
 	if r.id.Type == TypeFlock {
 		i.Granted = len(r.flock.table.ranges)
 	}
-	if !locks {
-		return i
-	}
+	return i
+}
+
+func (r *resource) infoWithLocks(now time.Duration, askers *askerTable) ResourceInfo {
+	i := r.info(now)
 	for m := range r.granted {
 		for l := r.granted[m].head; l != nil && len(i.Holders) < shownLocks; l = l.links[linkQueue].next {
-			i.Holders = append(i.Holders, l.info())
+			i.Holders = append(i.Holders, l.info(askers))
 		}
 	}
 	for l := r.waiting.head; l != nil && len(i.Waiters) < shownLocks; l = l.links[linkQueue].next {
-		i.Waiters = append(i.Waiters, l.info())
+		i.Waiters = append(i.Waiters, l.info(askers))
 	}
 	return i
 }
@@ -157,7 +161,7 @@ func (ns *Namespace) MostContended(now time.Duration, n int) []ResourceInfo {
 		for _, head := range sh.table.buckets {
 			for r := head; r != nil; r = r.chain {
 				if c := &r.contention; r.waiting.n > 0 || now < c.until || c.now > 0 && now-c.window < 2*length {
-					all = append(all, r.info(now, false))
+					all = append(all, r.info(now))
 				}
 			}
 		}

@@ -40,6 +40,8 @@ type Request struct {
 	Capability []byte
 	// LayoutGen goes to an OST too: the generation of the layout by which the object is the file's.
 	LayoutGen uint32
+	// By is for whom the lock is asked; the server shows that to people.
+	By ldlm.Asker
 	// Fresh does not look for a held lock.
 	Fresh bool
 	// Intent is the opcode of a request that changes nothing, with its body, done under the lock granted; it makes the
@@ -195,6 +197,7 @@ func (c *Cache) enqueue(ctx context.Context, r *Request) (Grant, error) {
 		return Grant{}, errClosed
 	}
 	w := c.newWaiter(r)
+	w.ask.By = askerOf(ctx, r)
 	if c.set.elc.Load() && !c.o.NoEarly && !r.Leaving && r.Flags&ldlm.Glimpse == 0 && r.Intent == 0 {
 		c.chooseEarly(ctx, &w.early, &ldlm.Early{Res: r.Res, Mode: r.Mode, Bits: r.Bits, Extent: r.Extent})
 	}

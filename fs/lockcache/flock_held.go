@@ -3,6 +3,7 @@ package lockcache
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/strakefs/strake/fs/extent"
@@ -18,6 +19,13 @@ import (
 type heldFlocks struct {
 	mu    sync.Mutex
 	files map[ldlm.ResID]*ldlm.FlockTable // guarded by mu
+	// askers has an entry for each owner with a range in files. guarded by mu
+	askers map[fileOwner]ldlm.Asker
+}
+
+type fileOwner struct {
+	res   ldlm.ResID
+	owner ldlm.FlockOwner
 }
 
 // change takes or clears a range of a file.
@@ -34,14 +42,20 @@ func (f *heldFlocks) change(r *ldlm.FlockRequest, set bool) {
 		}
 		if f.files == nil {
 			f.files = map[ldlm.ResID]*ldlm.FlockTable{}
+			f.askers = map[fileOwner]ldlm.Asker{}
 		}
 		t = new(ldlm.FlockTable)
 		f.files[r.Res] = t
 	}
+	key := fileOwner{r.Res, r.Range.Owner}
 	if set {
 		t.Set(&r.Range)
+		f.askers[key] = r.By
 	} else {
 		t.Clear(&r.Range)
+		if !slices.ContainsFunc(t.Ranges(), func(held ldlm.FlockRange) bool { return held.Owner == key.owner }) {
+			delete(f.askers, key)
+		}
 	}
 	if len(t.Ranges()) == 0 {
 		delete(f.files, r.Res)
@@ -87,6 +101,7 @@ func (f *heldFlocks) clear() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.files = nil
+	f.askers = nil
 }
 
 // HoldsFlocks reports whether applications of this client hold any lock.
@@ -106,7 +121,7 @@ func (f *heldFlocks) list() (all []ldlm.FlockRequest) {
 			if r.Write {
 				op = ldlm.FlockExclusive
 			}
-			all = append(all, ldlm.FlockRequest{Res: res, Op: op, Range: r})
+			all = append(all, ldlm.FlockRequest{Res: res, Op: op, Range: r, By: f.askers[fileOwner{res, r.Owner}]})
 		}
 	}
 	return all

@@ -56,7 +56,7 @@ func (o *Object) glimpse(ctx context.Context) (Glimpse, error) {
 		return o.askUnder(ctx, &p)
 	}
 	v := o.newCover()
-	r := lockcache.Request{Res: ldlm.ObjectRes(o.id), Mode: ldlm.PR, Extent: whole, Flags: ldlm.Glimpse, Data: v}
+	r := lockcache.Request{Res: ldlm.ObjectRes(o.id), Mode: ldlm.PR, Extent: whole, Flags: ldlm.Glimpse, Data: v, By: o.job.asker()}
 	l, err := o.osc.locks.Acquire(ctx, &r)
 	switch {
 	case errors.Is(err, status.NotExist):

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"sync/atomic"
 
+	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/internal/fair"
 )
 
@@ -45,6 +46,17 @@ func (j *Job) flow() fair.Flow {
 		return fair.NewFlow(j.user.Load(), *name)
 	}
 	return fair.NewFlow(j.user.Load(), nil)
+}
+
+// asker is for whom the file's locks are asked.
+func (j *Job) asker() ldlm.Asker {
+	if j == nil {
+		return ldlm.Asker{}
+	}
+	if name := j.name.Load(); name != nil {
+		return ldlm.NewAsker(j.user.Load(), *name)
+	}
+	return ldlm.Asker{User: j.user.Load()}
 }
 
 // Set makes name the job; it must not be changed afterwards.

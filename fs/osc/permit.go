@@ -94,6 +94,7 @@ func (k *kept) encodeChange(b []byte) []byte {
 
 // acquire asks for the lock of v, with a capability if it allows writing.
 func (o *Object) acquire(ctx context.Context, v *cover, r *lockcache.Request) (g lockcache.Grant, err error) {
+	r.By = o.job.asker()
 	if r.Mode == ldlm.PR {
 		return o.osc.locks.Acquire(ctx, r)
 	}

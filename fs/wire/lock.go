@@ -72,6 +72,12 @@ func PutEnqueue(m *wirepb.EnqueueRequest, r *ldlm.Request, own ldlm.Handle) {
 	m.Mode, m.Start, m.End = uint32(r.Mode), r.Extent.Start, r.Extent.End
 	m.Bits, m.TryBits, m.Gid, m.Flags = uint32(r.Bits), uint32(r.TryBits), r.GID, uint32(r.Flags)
 	m.Cancels = PutHandles(m.Cancels[:0], r.Cancels)
+	putAsker(m, &r.By)
+}
+
+func putAsker(m *wirepb.EnqueueRequest, by *ldlm.Asker) {
+	m.User = by.User
+	m.Job = append(m.Job[:0], by.Job()...)
 }
 
 // Enqueue fills r from m, but for Client, Cause, Initiator, KnownSize and Data, which no peer may say; r.Cancels keeps its
@@ -98,6 +104,7 @@ func Enqueue(m *wirepb.EnqueueRequest, r *ldlm.Request) error {
 	*r = ldlm.Request{
 		Res: id, Mode: ldlm.Mode(m.Mode), Remote: ldlm.Handle(m.Own), Extent: extent.Extent{Start: m.Start, End: m.End},
 		Bits: ldlm.Bits(m.Bits), TryBits: ldlm.Bits(m.TryBits), GID: m.Gid, Flags: ldlm.Flags(m.Flags), Cancels: cancels,
+		By: ldlm.NewAsker(m.User, m.Job),
 	}
 	return nil
 }
@@ -118,6 +125,7 @@ func PutFlock(m *wirepb.EnqueueRequest, r *ldlm.FlockRequest, own ldlm.Handle) {
 		m.Flags = uint32(ldlm.NoWait)
 	}
 	m.Detach = r.Wait
+	putAsker(m, &r.By)
 }
 
 // Flock fills r from m, but for the owner's client and Data. One that is handed back after a restart (Replay) waits for nobody.
@@ -136,6 +144,7 @@ func Flock(m *wirepb.EnqueueRequest, r *ldlm.FlockRequest) error {
 		return status.Errorf(status.Protocol, "wire: an application lock of mode %#x", m.Mode)
 	}
 	r.Range = flockRange(m.Start, m.End, m.FlockClass, m.FlockOwner, m.FlockPid)
+	r.By = ldlm.NewAsker(m.User, m.Job)
 	return nil
 }
 

@@ -65,6 +65,15 @@ type Party struct {
 	HeldMs     int64  `json:"held_ms,omitempty"`
 	PID        uint32 `json:"pid,omitempty"`
 	WaitsFor   []int  `json:"waits_for,omitempty"` // indexes of holders
+	Asker
+}
+
+// Asker is the user and job for whom a lock was asked. What is not known is left out.
+type Asker struct {
+	UID *uint32 `json:"uid,omitempty"`
+	// User is the name of UID on the host of the lock's server.
+	User string `json:"user,omitempty"`
+	Job  string `json:"job,omitempty"`
 }
 
 // CheckLocks says whether a request waits for a lock, and whether a client was evicted.

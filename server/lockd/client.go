@@ -26,6 +26,9 @@ type Peer interface {
 
 // Client is an export as the namespace knows it. Its zero value is not usable: Join makes one.
 type Client struct {
+	// MapUser, if not nil, turns a uid of the client into the file system's. Set it before the client's first request.
+	MapUser func(uid uint32) uint32
+
 	s    *Server
 	id   ldlm.ClientID
 	name string
@@ -70,6 +73,14 @@ func (cl *Client) ID() ldlm.ClientID { return cl.id }
 
 // Name says who the client is.
 func (cl *Client) Name() string { return cl.name }
+
+// Asker is whom a request of the client names, with the file system's uid. user is as in ldlm.Asker.
+func (cl *Client) Asker(user uint32, job []byte) ldlm.Asker {
+	if user != 0 && cl.MapUser != nil {
+		user = cl.MapUser(user-1) + 1
+	}
+	return ldlm.NewAsker(user, job)
+}
 
 // Connected gives the client a control connection, its first or another one. What is to be sent to it goes there from now
 // on. Calls held on an earlier connection are dropped: the client asks again. Call it before requests of the new one are

@@ -10,9 +10,10 @@ import (
 
 // demandWait is a request that waits until a client has obeyed a Demand.
 type demandWait struct {
-	res            ldlm.ResID
-	holder, waiter *Client
-	since          time.Duration
+	res    ldlm.ResID
+	holder *Client
+	waiter Recipient
+	since  time.Duration
 }
 
 // demandWaits are bounded by the requests in flight.
@@ -24,6 +25,11 @@ type demandWaits struct {
 // NoteWait makes Contended show, until end is called, that a request of waiter waits for an inode that holder has without a lock.
 // waiter is nil for the server itself.
 func (s *Server) NoteWait(res ldlm.ResID, holder, waiter *Client) (end func()) {
+	return s.NoteWaitOf(res, holder, Recipient{Client: waiter})
+}
+
+// NoteWaitOf is NoteWait for a request that says who asks.
+func (s *Server) NoteWaitOf(res ldlm.ResID, holder *Client, waiter Recipient) (end func()) {
 	d := &s.demanded
 	w := &demandWait{res: res, holder: holder, waiter: waiter, since: s.now()}
 	d.mu.Lock()
@@ -43,9 +49,9 @@ func (s *Server) demandWaits(n int) (all []Contended) {
 	defer d.mu.Unlock()
 	for _, w := range d.list[:min(n, len(d.list))] {
 		holder := Party{Client: w.holder.name, Mode: ldlm.EX, Bits: ldlm.Full, Blocked: true}
-		waiter := Party{Client: s.nameOf(ldlm.Local), Mode: ldlm.PR, Bits: ldlm.Full, Held: s.now() - w.since}
-		if w.waiter != nil {
-			waiter.For = w.waiter.name
+		waiter := Party{Client: s.nameOf(ldlm.Local), By: w.waiter.By, Mode: ldlm.PR, Bits: ldlm.Full, Held: s.now() - w.since}
+		if w.waiter.Client != nil {
+			waiter.For = w.waiter.Client.name
 		}
 		all = append(all, Contended{Res: w.res, Granted: 1, Waiting: 1, Holders: []Party{holder}, Waiters: []Party{waiter}})
 	}

@@ -63,6 +63,7 @@ func (s *Server) enqueue(k *work, cl *Client, c *rpc.Call) error {
 func (s *Server) ask(k *work, cl *Client, c *rpc.Call) error {
 	r := &k.req
 	r.Client = cl.id
+	r.By = cl.Asker(r.By.User, r.By.Job())
 	if r.Flags&ldlm.Glimpse != 0 {
 		v, err := s.ns.GetLVB(k.e, r.Res)
 		if err != nil {
@@ -142,6 +143,7 @@ func (s *Server) resent(k *work, cl *Client, c *rpc.Call) (done bool, err error)
 func (s *Server) enqueueFlock(k *work, cl *Client, c *rpc.Call) error {
 	r := &k.flock
 	r.Range.Owner.Client = cl.id
+	r.By = cl.Asker(r.By.User, r.By.Job())
 	w := k.spareWaiter(s, cl, c)
 	w.res, w.flock = r.Res, r.Range
 	r.Data = k.ticket
@@ -165,6 +167,18 @@ func (s *Server) enqueueFlock(k *work, cl *Client, c *rpc.Call) error {
 // Grant gives a client a lock with the answer to another request, where that needs nobody's lock back: want says which, id
 // on what. It fills to and returns true, or returns false with to untouched.
 func (s *Server) Grant(e *env.Env, cl *Client, id ldlm.ResID, want *wirepb.LockWant, to *wirepb.LockGrant) bool {
+	return s.GrantTo(e, Recipient{Client: cl}, id, want, to)
+}
+
+// Recipient is a client, and the user and job whose request it has sent.
+type Recipient struct {
+	Client *Client
+	By     ldlm.Asker
+}
+
+// GrantTo is Grant for a request that says who asks.
+func (s *Server) GrantTo(e *env.Env, who Recipient, id ldlm.ResID, want *wirepb.LockWant, to *wirepb.LockGrant) bool {
+	cl := who.Client
 	if want == nil || id.Type != ldlm.TypeInodeBits || (want.Bits|want.TryBits)&^uint32(ldlm.Full) != 0 ||
 		want.Mode > uint32(ldlm.GROUP) || s.shared.full() {
 		return false
@@ -174,7 +188,7 @@ func (s *Server) Grant(e *env.Env, cl *Client, id ldlm.ResID, want *wirepb.LockW
 		return false
 	}
 	k.req = ldlm.Request{Res: id, Mode: ldlm.Mode(want.Mode), Client: cl.id, Remote: ldlm.Handle(want.Own),
-		Bits: ldlm.Bits(want.Bits), TryBits: ldlm.Bits(want.TryBits), Flags: ldlm.NoWait, Cancels: k.req.Cancels[:0]}
+		Bits: ldlm.Bits(want.Bits), TryBits: ldlm.Bits(want.TryBits), Flags: ldlm.NoWait, By: who.By, Cancels: k.req.Cancels[:0]}
 	r := s.ns.Enqueue(s.now(), &k.req, &k.fx)
 	s.run(k)
 	if r.Outcome != ldlm.Granted {

@@ -19,6 +19,8 @@ type LocalLock struct {
 	Extent extent.Extent
 	// Cause is the client on whose behalf it is asked for, 0 for nobody: a COS lock held for it is no obstacle.
 	Cause ldlm.ClientID
+	// By is the user and job that it is asked for, if any.
+	By ldlm.Asker
 	// Own says that it is an operation of Cause: what that client holds is no obstacle to it, nor it to what the client is
 	// granted meanwhile, by Grant above all. Without a Cause it says nothing.
 	Own bool
@@ -68,7 +70,7 @@ func (s *Server) askLocal(k *work, l *LocalLock, f ldlm.Flags) ldlm.Reply {
 		f |= ldlm.Ahead
 	}
 	k.req = ldlm.Request{Res: l.Res, Mode: l.Mode, Client: ldlm.Local, Extent: l.Extent, Bits: l.Bits, Cause: l.Cause,
-		Initiator: l.Initiator, Flags: f, Data: l.w, Cancels: k.req.Cancels[:0]}
+		Initiator: l.Initiator, Flags: f, By: l.By, Data: l.w, Cancels: k.req.Cancels[:0]}
 	r := s.ns.Enqueue(s.now(), &k.req, &k.fx)
 	s.run(k)
 	return r

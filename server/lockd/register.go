@@ -128,7 +128,9 @@ type Party struct {
 	// Client is its name; "server" for the server's own.
 	Client string
 	// For is the client whose request the server serves with its own lock; empty for none.
-	For    string
+	For string
+	// By is the user and job for whom the lock was asked.
+	By     ldlm.Asker
 	Mode   ldlm.Mode
 	Bits   ldlm.Bits
 	Extent extent.Extent
@@ -164,13 +166,12 @@ func (s *Server) Contended(n int) []Contended {
 			Conflicts: in.Conflicts, Lockless: in.Contended,
 			Holders: s.parties(in.Holders), Waiters: s.parties(in.Waiters)}
 		if in.Res.Type == ldlm.TypeFlock {
-			ranges := s.ns.FlockRanges(in.Res, nil)
-			for _, r := range ranges[:min(len(ranges), shownRanges)] {
+			for _, r := range s.ns.HeldFlocks(in.Res, shownRanges) {
 				mode := ldlm.PR
 				if r.Write {
 					mode = ldlm.PW
 				}
-				c.Holders = append(c.Holders, Party{Client: s.nameOf(r.Owner.Client), Mode: mode, Extent: r.Extent, PID: r.PID})
+				c.Holders = append(c.Holders, Party{Client: s.nameOf(r.Owner.Client), By: r.By, Mode: mode, Extent: r.Extent, PID: r.PID})
 			}
 		}
 		all = append(all, c)
@@ -192,7 +193,7 @@ func (s *Server) parties(locks []ldlm.LockInfo) []Party {
 	all := make([]Party, 0, len(locks))
 	for i := range locks {
 		l := &locks[i]
-		p := Party{Client: s.nameOf(l.Client), Mode: l.Desc.Mode, Bits: l.Desc.Bits, Extent: l.Desc.Extent, Blocked: l.Blocked, PID: l.PID}
+		p := Party{Client: s.nameOf(l.Client), By: l.By, Mode: l.Desc.Mode, Bits: l.Desc.Bits, Extent: l.Desc.Extent, Blocked: l.Blocked, PID: l.PID}
 		if l.Cause != ldlm.Local {
 			p.For = s.nameOf(l.Cause)
 		}

@@ -188,12 +188,12 @@ func (g *heldGate) Admit(t *mdd.Txn, f fid.FID) error {
 func needsRecall(err error) bool { return err != nil && (isHeld(err) || errors.Is(err, errReserved)) }
 
 // recallFor recalls the inode that a request of xs has met, and shows the wait among those for locks.
-func (d *delegations) recallFor(ctx context.Context, xs *export, held *heldError) error {
-	var waiter *lockd.Client
+func (d *delegations) recallFor(ctx context.Context, xs *export, by ldlm.Asker, held *heldError) error {
+	waiter := lockd.Recipient{By: by}
 	if xs != nil {
-		waiter = xs.locks
+		waiter.Client = xs.locks
 	}
-	end := d.h.ldlm.NoteWait(ldlm.InodeRes(fid.FromIno(held.inos[0])), held.by.xs.locks, waiter)
+	end := d.h.ldlm.NoteWaitOf(ldlm.InodeRes(fid.FromIno(held.inos[0])), held.by.xs.locks, waiter)
 	defer end()
 	return d.recall(ctx, held.by, &wirepb.RecallRequest{Inos: held.inos})
 }

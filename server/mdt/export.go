@@ -86,6 +86,7 @@ func (h *Handler) newExport(x *target.Export) {
 	}
 	if x.Kind == rpc.KindClient {
 		s.locks = h.ldlm.Join(x.Peer)
+		s.locks.MapUser = x.MapUser
 	}
 	h.seqMu.Lock()
 	s.seqs = h.restored[x.UUID]

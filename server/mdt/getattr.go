@@ -63,6 +63,7 @@ func (q *request) getattr() error {
 	if err := q.decode(m); err != nil {
 		return err
 	}
+	q.nameAsker(m.Caller)
 	var f fid.FID
 	var err error
 	if m.Root {

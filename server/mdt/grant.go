@@ -42,6 +42,7 @@ type grants struct {
 	client uint64
 	now    attr.Time
 	replay *replay
+	by     *ldlm.Asker
 	// granted are the handles of the locks. dataGranted says that DOM goes with them.
 	granted     []uint64
 	dataGranted bool
@@ -56,6 +57,9 @@ type grants struct {
 func (g *grants) begin(h *Handler, e *env.Env, xs *export, client uint64, now attr.Time) {
 	g.h, g.e, g.xs, g.client, g.now, g.granted = h, e, xs, client, now, g.granted[:0]
 }
+
+// recipient is who gets the locks.
+func (g *grants) recipient() lockd.Recipient { return lockd.Recipient{Client: g.xs.locks, By: *g.by} }
 
 // wants returns the bits that a request would like with its answer, 0 for none. LOOKUP is left out where the operation
 // does not check that a name leads to the inode.
@@ -76,7 +80,7 @@ func (g *grants) wants(m *wirepb.LockWant, named bool) ldlm.Bits {
 func (g *grants) grant(f fid.FID, b ldlm.Bits, to *wirepb.LockGrant) ldlm.Bits {
 	w := &g.msg.want
 	w.Mode, w.Bits, w.TryBits = uint32(ldlm.PR), 0, uint32(b)
-	if b == 0 || !g.h.ldlm.Grant(g.e, g.xs.locks, ldlm.InodeRes(f), w, to) {
+	if b == 0 || !g.h.ldlm.GrantTo(g.e, g.recipient(), ldlm.InodeRes(f), w, to) {
 		return 0
 	}
 	g.granted = append(g.granted, to.Lock)
@@ -411,7 +415,7 @@ func (g *grants) grantData(n *record.Inode, want *wirepb.LockWant, flags uint32)
 	if posix.Writes(flags) || flags&posix.OTrunc != 0 {
 		w.Mode = uint32(ldlm.PW)
 	}
-	g.dataGranted = g.h.ldlm.Grant(g.e, g.xs.locks, ldlm.InodeRes(n.FID), w, &g.msg.dataGrant)
+	g.dataGranted = g.h.ldlm.GrantTo(g.e, g.recipient(), ldlm.InodeRes(n.FID), w, &g.msg.dataGrant)
 }
 
 // ungrantData takes DOM back, if grantData has given it.

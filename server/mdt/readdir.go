@@ -209,7 +209,7 @@ func (p *page) lockEntry(d *record.Dirent, g *wirepb.LockGrant) {
 	}
 	w := &q.grants.msg.want
 	w.Mode, w.Bits, w.TryBits = uint32(ldlm.PR), 0, uint32(want)
-	if want == 0 || !q.h.ldlm.Grant(q.op.Env, q.xs.locks, ldlm.InodeRes(d.Child), w, g) {
+	if want == 0 || !q.h.ldlm.GrantTo(q.op.Env, q.grants.recipient(), ldlm.InodeRes(d.Child), w, g) {
 		g.Lock = 0
 	}
 }

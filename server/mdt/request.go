@@ -128,6 +128,7 @@ func requestOf(e *env.Env) *request {
 	if !ok {
 		q = &request{dots: [2]byte{'.', '.'}}
 		q.grants.replay = &q.replay
+		q.grants.by = &q.op.Locks.By
 		q.guard = guard{txn: &q.op.Txn, replay: &q.replay}
 		q.layouts = layoutPlan{txn: &q.op.Txn, replay: &q.replay}
 		q.sizes = sizeReports{op: &q.op, guard: &q.guard, grants: &q.grants, reserved: &q.reserved}
@@ -251,6 +252,7 @@ func (q *request) as(m *wirepb.Caller) error {
 	}
 	q.op.By.Cred = &q.cred
 	q.op.By.Job = m.Job
+	q.nameAsker(m)
 	if q.guard.policy == nil {
 		return nil
 	}
@@ -259,6 +261,18 @@ func (q *request) as(m *wirepb.Caller) error {
 		return nil
 	}
 	return q.guard.unknown(status.Access, nodemap.UID, uid)
+}
+
+// nameAsker has the request's locks, and those granted with its reply, show the caller's user and job.
+func (q *request) nameAsker(m *wirepb.Caller) {
+	if q.xs == nil || q.xs.locks == nil {
+		return
+	}
+	user := m.GetUid() + 1
+	if m.GetUid() == 0 && m.GetPid() == 0 { // An empty caller is the client itself, not root.
+		user = 0
+	}
+	q.op.Locks.By = q.xs.locks.Asker(user, m.GetJob())
 }
 
 // fid joins and checks the FID of a request that addresses an inode, which must be in the client's fileset.

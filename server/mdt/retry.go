@@ -49,7 +49,7 @@ func (h *Handler) removeObstacle(q *request, err error, tried *retries) error {
 	switch {
 	case isHeld:
 		q.op.Env.WillWait()
-		return h.delegations.recallFor(q.ctx(), q.xs, held)
+		return h.delegations.recallFor(q.ctx(), q.xs, q.op.Locks.By, held)
 	case errors.Is(err, errReserved):
 		q.op.Env.WillWait()
 		return h.FlushClients(q.ctx())

@@ -67,6 +67,7 @@ func (o *OST) newExport(x *target.Export) {
 	x.State = p
 	if x.Kind == rpc.KindClient {
 		p.locks = o.locks.Join(x.Peer)
+		p.locks.MapUser = x.MapUser
 		p.quota = o.limits.slave.Join()
 		o.exportsMu.Lock()
 		o.exports[p.locks] = x
@@ -196,7 +197,10 @@ func (o *OST) lock(ctx context.Context, e *env.Env, x *target.Export, w wanted) 
 	if w.write {
 		l.Mode = ldlm.PW
 	}
+	l.By = ldlm.Asker{}
 	if p.locks != nil {
+		named := &scratchOf(e).object
+		l.By = p.locks.Asker(named.User, named.Job)
 		l.Cause, l.Own = p.locks.ID(), true
 	}
 	err := o.locks.Lock(ctx, e, l)

@@ -11,6 +11,12 @@ import (
 // Member is who the export's client is to the nodemaps: nil for a server, and while an export of before a restart has had no connection.
 func (x *Export) Member() *nodemap.Member { return x.member.Load() }
 
+// MapUser returns the file system's uid of a user of the export's client, or the one that it is squashed to.
+func (x *Export) MapUser(uid uint32) uint32 {
+	mapped, _ := x.Member().Policy().Caller(nodemap.UID, uid)
+	return mapped
+}
+
 // registerMembers enters the list of clients with their nodemaps.
 func (t *Target) registerMembers() {
 	if t.o.Stats == nil || t.o.Guard == nil {

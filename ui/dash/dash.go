@@ -155,6 +155,7 @@ func New(opts Options) (*Server, error) {
 		registry: opts.Registry, poller: newPoller(opts.Cluster, opts.Interval), interval: opts.Interval,
 		host:   func() hostView { return readHost(opts.Registry, time.Now()) },
 		wanted: &wanted{ask: opts.Locks, keep: opts.Interval / 2}, paths: newResolver(s.findPaths()),
+		users:       newUserNames(),
 		recoveries:  newRecoveries(opts.Recovery),
 		quotas:      newQuotas(opts.Quota),
 		cluster:     newCluster(opts.Link),

@@ -31,6 +31,7 @@ type feed struct {
 	host       func() hostView
 	wanted     *wanted
 	paths      *resolver
+	users      *userNames
 	recoveries *recoveries
 	quotas     *quotas
 	cluster    *cluster
@@ -153,6 +154,7 @@ func (f *feed) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { f.pollWhileWatched(ctx) })
 	wg.Go(func() { f.paths.run(ctx) })
+	wg.Go(func() { f.users.run(ctx) })
 	wg.Go(func() {
 		every(ctx, f.interval, func() {
 			if f.watchedFor(topicQuota) || f.watchedFor(topicHealth) {

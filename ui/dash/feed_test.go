@@ -16,7 +16,7 @@ func newFeed(r *stats.Registry) *feed {
 		host:    func() hostView { return readHost(r, time.Now()) },
 		cluster: newCluster(nil), reporter: &reporter{}, forecast: func(*health.Space, time.Time) *forecastView { return nil },
 		recoveries: newRecoveries(nil), quotas: newQuotas(nil),
-		wanted: &wanted{}, paths: newResolver(nil), subscribers: map[*subscriber]struct{}{}, dropped: r.Counter("dash.pages_dropped", "")}
+		wanted: &wanted{}, paths: newResolver(nil), users: newUserNames(), subscribers: map[*subscriber]struct{}{}, dropped: r.Counter("dash.pages_dropped", "")}
 }
 
 // A page that does not read is dropped at the bound; the others hear everything.

@@ -55,6 +55,9 @@ type LockParty struct {
 	Held time.Duration
 	// PID is the process that has an application's lock, 0 for others.
 	PID uint32
+	// User is one more than the uid for which the lock was asked, 0 where that is not known. Job is that user's text, or empty.
+	User uint32
+	Job  string
 	// WaitsFor has, for a waiter, the indexes of the holders whose locks conflict with its own.
 	WaitsFor []int
 }
@@ -77,6 +80,9 @@ type waitView struct {
 	Waiter    string   `json:"waiter"`
 	Holder    string   `json:"holder"`
 	Ms        int64    `json:"ms"`
+	// WaiterBy and HolderBy are the users and jobs of the two.
+	WaiterBy health.Asker `json:"waiter_by"`
+	HolderBy health.Asker `json:"holder_by"`
 }
 
 const (
@@ -206,7 +212,7 @@ func (f *feed) resources() []health.Resource {
 		r := &found[i]
 		v := health.Resource{Namespace: r.Namespace, Resource: r.Resource, Type: r.Type, Name: r.Name, Object: r.Object,
 			Granted: r.Granted, Waiting: r.Waiting, Converting: r.Converting, Conflicts: r.Conflicts, Contended: r.Contended,
-			Holders: partiesOf(r.Holders), Waiters: partiesOf(r.Waiters)}
+			Holders: partiesOf(r.Holders, f.users), Waiters: partiesOf(r.Waiters, f.users)}
 		if r.Object != "" && r.Stripe >= 0 {
 			v.Stripe = &r.Stripe
 		}
@@ -219,11 +225,11 @@ func (f *feed) resources() []health.Resource {
 	return views
 }
 
-func partiesOf(parties []LockParty) []health.Party {
+func partiesOf(parties []LockParty, users *userNames) []health.Party {
 	views := make([]health.Party, 0, len(parties))
 	for _, p := range parties {
 		views = append(views, health.Party{Client: printable(p.Client), For: printable(p.For), Mode: p.Mode, Bits: p.Bits, Extent: p.Extent,
-			CalledBack: p.CalledBack, HeldMs: p.Held.Milliseconds(), PID: p.PID, WaitsFor: p.WaitsFor})
+			CalledBack: p.CalledBack, HeldMs: p.Held.Milliseconds(), PID: p.PID, WaitsFor: p.WaitsFor, Asker: users.asker(p.User, p.Job)})
 	}
 	return views
 }
@@ -239,7 +245,8 @@ func waitsOf(resources []health.Resource) []waitView {
 			}
 			for i, h := range r.Holders {
 				if slices.Contains(w.WaitsFor, i) && len(waits) < maxWaits {
-					waits = append(waits, waitView{Origin: r.Origin, Namespace: r.Namespace, Resource: r.Resource, Paths: r.Paths, Waiter: w.Client, Holder: h.Client, Ms: w.HeldMs})
+					waits = append(waits, waitView{Origin: r.Origin, Namespace: r.Namespace, Resource: r.Resource, Paths: r.Paths,
+						Waiter: w.Client, Holder: h.Client, Ms: w.HeldMs, WaiterBy: w.Asker, HolderBy: h.Asker})
 				}
 			}
 		}

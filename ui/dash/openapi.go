@@ -100,6 +100,7 @@ var schemaNames = map[string]string{
 	"health.Inodes":          "inodes",
 	"health.Origin":          "origin",
 	"health.Copies":          "copies",
+	"health.Asker":           "asker",
 	"health.Party":           "party",
 	"health.QuotaOwner":      "quotaID",
 	"health.QuotaShare":      "quotaShare",

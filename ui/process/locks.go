@@ -54,6 +54,8 @@ func partiesOf(c *server.Contended, waiting bool) []dash.LockParty {
 	all := make([]dash.LockParty, 0, len(from))
 	for _, p := range from {
 		d := dash.LockParty{Client: p.Client, For: p.For, Mode: p.Mode.String(), CalledBack: p.Blocked, Held: p.Held, PID: p.PID}
+		d.User = p.By.User
+		d.Job = string(p.By.Job())
 		switch c.Res.Type {
 		case ldlm.TypeInodeBits:
 			d.Bits = p.Bits.String()
@@ -62,7 +64,8 @@ func partiesOf(c *server.Contended, waiting bool) []dash.LockParty {
 		}
 		for i, h := range c.Holders {
 			apart := d.Bits != "" && p.Bits&h.Bits == 0 || d.Extent != "" && !p.Extent.Overlaps(h.Extent)
-			if waiting && !apart && !ldlm.Compatible(h.Mode, p.Mode) {
+			own := p.For != "" && p.For == h.Client // An operation does not wait for the locks of its own client.
+			if waiting && !apart && !own && !ldlm.Compatible(h.Mode, p.Mode) {
 				d.WaitsFor = append(d.WaitsFor, i)
 			}
 		}

@@ -228,3 +228,13 @@ func waitFor(t *testing.T, base string, check func(*locksView) bool) {
 	}
 	t.Fatalf("not seen in 20 s: %s", body)
 }
+
+func TestOperationWaitsNotForItsOwnClient(t *testing.T) {
+	var c server.Contended
+	c.Res = ldlm.InodeRes(fid.Root)
+	c.Holders = []lockd.Party{{Client: "a", Mode: ldlm.PR, Bits: ldlm.Update}, {Client: "b", Mode: ldlm.PR, Bits: ldlm.Update}}
+	c.Waiters = []lockd.Party{{Client: "server", For: "a", Mode: ldlm.CW, Bits: ldlm.Update}}
+	if got := partiesOf(&c, true)[0].WaitsFor; !reflect.DeepEqual(got, []int{1}) {
+		t.Errorf("waits for holders %v, want [1]", got)
+	}
+}

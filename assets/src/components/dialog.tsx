@@ -131,7 +131,7 @@ export function Login({ cancel }: { cancel?: () => void }) {
   return (
     <Form title="Log in" action="Log in" submit={submit} cancel={cancel}>
       <p class="muted">
-        <code>strake user add</code> makes accounts. Without one, give the token in <code>{session.value?.hint}</code> or the password of <code>strake passwd</code>.
+        {session.value?.ownNodeOnly ? 'Accounts are valid only at the MDS and its replicas. Here,' : <><code>strake user add</code> makes accounts. Without one,</>} give the token in <code>{session.value?.hint}</code> or the password of <code>strake passwd</code>.
       </p>
       <label>
         Account

@@ -52,6 +52,12 @@ export interface AlertDestination {
   waiting: number
 }
 
+export interface Asker {
+  job?: string
+  uid?: number
+  user?: string
+}
+
 export interface AwayOST {
   rebuild_in_seconds: number
   target: string
@@ -436,6 +442,7 @@ export interface JoinedNode {
   id: string
   joined: string
   name: string
+  replica?: number
   roles: string
   root: boolean
   server_host: boolean
@@ -488,6 +495,7 @@ export interface LockResource {
 export interface LockWait {
   ageMs?: number
   holder: string
+  holder_by: Asker
   ms: number
   namespace: string
   node?: string
@@ -495,6 +503,7 @@ export interface LockWait {
   resource: string
   stale?: boolean
   waiter: string
+  waiter_by: Asker
 }
 
 export interface Locks {
@@ -645,8 +654,11 @@ export interface Party {
   extent?: string
   for?: string
   held_ms?: number
+  job?: string
   mode: string
   pid?: number
+  uid?: number
+  user?: string
   waits_for?: number[]
 }
 

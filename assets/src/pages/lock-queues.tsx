@@ -4,7 +4,7 @@ import { ChangeButton, type Change } from '../components/dialog'
 import { buttons, figure, state, Table, text, type Column } from '../components/table'
 import { api, send } from '../lib/api'
 import { milliseconds, count } from '../lib/format'
-import type { LockResource, LockWait, Party } from '../lib/types'
+import type { Asker, LockResource, LockWait, Party } from '../lib/types'
 import { eviction } from './clients'
 
 export const keyOf = (r: LockResource | LockWait): string => `${r.namespace} ${r.resource}`
@@ -14,6 +14,15 @@ export const subjectOf = (r: LockResource): string => r.paths?.[0] ?? (r.object 
 
 /** A client's name without its process and address. */
 export const mountOf = (client: string): string => client.replace(/ \(pid .*$/, '')
+
+/** A user's name, or else number. */
+export const userOf = (a: Asker): string => a.user ?? (a.uid === undefined ? 'unknown' : `uid ${a.uid}`)
+
+/** A mount, after its user and job as far as they are known. */
+export function whoOf(client: string, a: Asker): string {
+  if (a.uid === undefined && !a.job) return mountOf(client)
+  return `${userOf(a)}${a.job ? ` (${a.job})` : ''} on ${mountOf(client)}`
+}
 
 type Queued = Party & { waits: boolean }
 
@@ -46,10 +55,12 @@ export function Queues({ chosen, now }: { chosen: string; now: LockResource | un
     )
   }
   const columns: Column<Queued>[] = [
-    text('Client', 300, (p) => p.client, (p) => mountOf(p.client)),
+    text('User', 100, userOf),
+    text('Job', 130, (p) => p.job),
+    text('Client', 250, (p) => p.client, (p) => (p.for ? `server, for ${mountOf(p.for)}` : mountOf(p.client))),
     state((p) => (p.waits ? 'waiting' : p.called_back ? 'called back' : 'granted'), (p) => (p.waits ? 'warn' : p.called_back ? 'busy' : 'ok')),
     text('Mode', 70, (p) => p.mode),
-    text('Covers', 340, (p) => p.extent ?? p.bits, span),
+    text('Covers', 220, (p) => p.extent ?? p.bits, span),
     figure('For', (p) => p.held_ms, milliseconds),
     figure('Process', (p) => p.pid, String),
     buttons(90, (p) => p.client !== 'server' && <ChangeButton change={eviction(p.client)}>Evict</ChangeButton>),

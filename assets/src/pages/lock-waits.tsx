@@ -5,30 +5,43 @@ import { api } from '../lib/api'
 import { age, count, nanoseconds } from '../lib/format'
 import { here, useChoice } from '../lib/route'
 import type { Namespace } from '../lib/namespace'
-import type { Histogram, LockWait } from '../lib/types'
-import { keyOf, mountOf } from './lock-queues'
+import type { Asker, Histogram, LockWait } from '../lib/types'
+import { keyOf, mountOf, userOf, whoOf } from './lock-queues'
 
 const forms: [string, string][] = [['graph', 'Graph'], ['table', 'Table']]
 const pathOf = (w: LockWait): string => w.paths?.[0] ?? w.resource
 
 const waitColumns: Column<LockWait>[] = [
-  text('Waiter', 280, (w) => w.waiter),
-  link('Resource', 280, pathOf, (w) => here({ resource: keyOf(w) })),
-  text('Holder', 280, (w) => w.holder),
+  text('Waiting user', 110, (w) => userOf(w.waiter_by)),
+  text('Waiting job', 120, (w) => w.waiter_by.job),
+  text('Waiter', 200, (w) => w.waiter),
+  link('Resource', 220, pathOf, (w) => here({ resource: keyOf(w) })),
+  text('Holding user', 110, (w) => userOf(w.holder_by)),
+  text('Holding job', 120, (w) => w.holder_by.job),
+  text('Holder', 200, (w) => w.holder),
   figure('For', (w) => w.ms, age),
 ]
 
 const box = { width: 320, gap: 100, step: 34, rows: 3, letters: 46 }
 
 /** The end of a name tells most. */
-const shorten = (name: string): string => (name.length > box.letters ? '…' + name.slice(1 - box.letters) : name)
+const shorten = (name: string, letters = box.letters): string => (name.length > letters ? '…' + name.slice(1 - letters) : name)
+
+/** What fits a box of a user, job and mount, and of the words after them. The mount gives way first. */
+function partyWords(client: string, by: Asker, after: string): string {
+  const [whole, mount] = [whoOf(client, by), mountOf(client)]
+  const room = box.letters - after.length
+  const before = whole.slice(0, whole.length - mount.length)
+  const kept = before.length > room - 10 ? before.slice(0, room - 12) + '… ' : before
+  return kept + shorten(mount, room - kept.length) + after
+}
 
 /** The wait-for graph: waiters, what they want, who holds it. A holder that waits itself is marked like a waiter. */
 export function WaitGraph({ waits }: { waits: LockWait[] }) {
   const panel = { id: 'waits', title: 'Who waits for whom', json: api('locks'), tools: <Switch name="waits.as" label="Form" options={forms} /> }
   const empty = 'Nothing has waited longer than a second.'
   if (useChoice('waits.as') === 'table') return <Table {...panel} steady size={5} rows={waits} columns={waitColumns} empty={empty} />
-  const ends = (w: LockWait): string[] => [w.waiter, keyOf(w), w.holder]
+  const ends = (w: LockWait): string[] => [whoOf(w.waiter, w.waiter_by), keyOf(w), whoOf(w.holder, w.holder_by)]
   const layers: string[][] = [[], [], []]
   const drawn = waits.filter((w) => {
     if (ends(w).some((name, i) => !layers[i]!.includes(name) && layers[i]!.length === box.rows)) return false
@@ -43,12 +56,13 @@ export function WaitGraph({ waits }: { waits: LockWait[] }) {
   }
   const node = (name: string, i: number) => {
     const w = drawn.find((w) => ends(w)[i] === name)!
-    const words = [`${mountOf(name)}, ${age(w.ms)}`, pathOf(w), mountOf(name)][i]!
+    const words = [`${name}, ${age(w.ms)}`, pathOf(w), name][i]!
+    const short = [partyWords(w.waiter, w.waiter_by, `, ${age(w.ms)}`), shorten(pathOf(w)), partyWords(w.holder, w.holder_by, '')][i]!
     return (
-      <a href={here({ resource: keyOf(w) })} class={waits.some((w) => w.waiter === name) ? 'waiter' : i === 2 ? 'holder' : undefined}>
+      <a href={here({ resource: keyOf(w) })} class={waits.some((w) => ends(w)[0] === name) ? 'waiter' : i === 2 ? 'holder' : undefined}>
         <title>{words}</title>
         <rect x={x(i)} y={y(i, name) - 13} width={box.width} height="26" rx="6" />
-        <text x={x(i) + 10} y={y(i, name) + 4}>{shorten(words)}</text>
+        <text x={x(i) + 10} y={y(i, name) + 4}>{short}</text>
       </a>
     )
   }
@@ -88,7 +102,7 @@ export function WaitTimes({ namespaces }: { namespaces: Namespace[] }) {
         {series.map(([name, counts]) => (
           <div class="picture">
             <h3 class="plot-title">{name}</h3>
-            <div class="spread num" role="img" aria-label={counts.map((n, i) => `${label(i)}: ${n}`).join(', ')}>
+            <div class="classes num" role="img" aria-label={counts.map((n, i) => `${label(i)}: ${n}`).join(', ')}>
               {counts.map((n, i) => (
                 <div>
                   <b>{n > 0 && count(n)}</b>

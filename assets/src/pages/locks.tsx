@@ -10,7 +10,7 @@ import { namespacesOf, type Namespace } from '../lib/namespace'
 import { here, useChoice } from '../lib/route'
 import { useStore } from '../lib/store'
 import type { Histogram, LockResource, Locks, Party } from '../lib/types'
-import { keyOf, mountOf, Queues, subjectOf } from './lock-queues'
+import { keyOf, Queues, subjectOf, whoOf } from './lock-queues'
 import { WaitGraph, WaitTimes } from './lock-waits'
 
 const activity: Row[] = [
@@ -18,7 +18,7 @@ const activity: Row[] = [
   { title: 'Conflicts', lines: { lockCallBack: 'called back', lockWait: 'had to wait' }, say: perSecond },
 ]
 
-const parties = (all: Party[]): string | undefined => [...new Set(all.map((p) => `${p.mode} ${mountOf(p.client)}`))].join(', ') || undefined
+const parties = (all: Party[]): string | undefined => [...new Set(all.map((p) => `${p.mode} ${whoOf(p.for ?? p.client, p)}`))].join(', ') || undefined
 
 const contended: Column<LockResource>[] = [
   link('Resource', 290, subjectOf, (r) => here({ resource: keyOf(r) })),

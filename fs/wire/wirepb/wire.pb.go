@@ -2944,7 +2944,10 @@ type EnqueueRequest struct {
 	// capability is as in Object. A lock on an object that allows writing needs it.
 	Capability []byte `protobuf:"bytes,20,opt,name=capability,proto3" json:"capability,omitempty"`
 	// layout_gen is as in Object.
-	LayoutGen     uint32 `protobuf:"varint,21,opt,name=layout_gen,json=layoutGen,proto3" json:"layout_gen,omitempty"`
+	LayoutGen uint32 `protobuf:"varint,21,opt,name=layout_gen,json=layoutGen,proto3" json:"layout_gen,omitempty"`
+	// user and job say for whom the lock is asked, and are only shown to people. user is one more than the uid; 0 if that is not known.
+	User          uint32 `protobuf:"varint,22,opt,name=user,proto3" json:"user,omitempty"`
+	Job           []byte `protobuf:"bytes,23,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3124,6 +3127,20 @@ func (x *EnqueueRequest) GetLayoutGen() uint32 {
 		return x.LayoutGen
 	}
 	return 0
+}
+
+func (x *EnqueueRequest) GetUser() uint32 {
+	if x != nil {
+		return x.User
+	}
+	return 0
+}
+
+func (x *EnqueueRequest) GetJob() []byte {
+	if x != nil {
+		return x.Job
+	}
+	return nil
 }
 
 type EnqueueReply struct {
@@ -15084,7 +15101,7 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"ctime_nsec\x18\x05 \x01(\x12R\tctimeNsec\x12\x1b\n" +
 	"\tblocks_at\x18\x06 \x01(\x04R\bblocksAt\x12\x16\n" +
-	"\x06unsent\x18\a \x01(\x04R\x06unsent\"\xa6\x04\n" +
+	"\x06unsent\x18\a \x01(\x04R\x06unsent\"\xcc\x04\n" +
 	"\x0eEnqueueRequest\x12\x10\n" +
 	"\x03own\x18\x01 \x01(\x06R\x03own\x12\x17\n" +
 	"\ares_seq\x18\x02 \x01(\x06R\x06resSeq\x12\x17\n" +
@@ -15113,7 +15130,9 @@ const file_wire_proto_rawDesc = "" +
 	"capability\x18\x14 \x01(\fR\n" +
 	"capability\x12\x1d\n" +
 	"\n" +
-	"layout_gen\x18\x15 \x01(\rR\tlayoutGen\"\x9c\x03\n" +
+	"layout_gen\x18\x15 \x01(\rR\tlayoutGen\x12\x12\n" +
+	"\x04user\x18\x16 \x01(\rR\x04user\x12\x10\n" +
+	"\x03job\x18\x17 \x01(\fR\x03job\"\x9c\x03\n" +
 	"\fEnqueueReply\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\x06R\x04lock\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x14\n" +

@@ -52,6 +52,8 @@ type want struct {
 type LockSet struct {
 	// Ahead has the locks pass those that wait: see ldlm.Ahead.
 	Ahead bool
+	// By is the user and job that the operation is done for, if any.
+	By ldlm.Asker
 
 	srv   *lockd.Server
 	users *dirUsers
@@ -287,6 +289,7 @@ func (s *LockSet) take(ctx context.Context, w *want, try bool) error {
 	l.Mode = w.mode
 	l.Bits = w.bits
 	l.Cause = s.cause
+	l.By = s.By
 	l.Own = s.cause != ldlm.Local && w.bits != ldlm.DOM
 	l.Ahead = s.Ahead
 	if w.level == levelDir {
