@@ -75,7 +75,7 @@ test:
 
 # The tests of two mounts on Debian's kernels under qemu, whose software emulation is about 16 times slower than its host.
 KERNELS = 6.1 6.12
-KERNEL_TESTS = ^Test(Exact|Mappings|TasksOfTwoMounts|TasksReadAtTheEnd|WritesOfTwoMounts|WritesFollowThe|ReadBesideATruncate|AWriteBehindTheEnd|DropsUndoNoWrite|AppendsOfAllMounts|ReaderOfAGrowingFile|SizeIsRightOnBoth|DirectAndBuffered|MountsThatFight|AnOldHandleReads|RacingRenames)
+KERNEL_TESTS = ^Test(Exact|Mappings|TasksOfTwoMounts|TasksReadAtTheEnd|WritesOfTwoMounts|WritesFollowThe|ReadBesideATruncate|AWriteBehindTheEnd|DropsUndoNoWrite|AppendsOfAllMounts|ReaderOfAGrowingFile|SizeIsRightOnBoth|DirectAndBuffered|MountsThatFight|AnOldHandleReads|RacingRenames|ClientRestartsUnderLoad|MountOutlivesItsWorker)
 
 test-kernels:
 	@.ci/install

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strakefs/strake/internal/takeover"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/bench"
@@ -28,14 +29,15 @@ var version string
 
 func main() {
 	os.Exit(cli.Main(cli.Deps{
-		Args:    cli.Args(),
-		Environ: os.Environ(),
-		Stdin:   os.Stdin,
-		Stdout:  os.Stdout,
-		Stderr:  os.Stderr,
-		Version: version,
-		Start:   start,
-		Tools:   tools(),
+		Args:        cli.Args(),
+		Environ:     os.Environ(),
+		Stdin:       os.Stdin,
+		Stdout:      os.Stdout,
+		Stderr:      os.Stderr,
+		Version:     version,
+		Start:       start,
+		StartWorker: startWorker,
+		Tools:       tools(),
 	}))
 }
 
@@ -43,7 +45,7 @@ func main() {
 func tools() []*cobra.Command {
 	return []*cobra.Command{lfs.NewCommand(), lctl.NewCommand(cli.BuildVersion(version)), bench.NewCommand(), check.NewCommand(), check.NewDumpCommand(),
 		cli.NewUpgrade(server.Upgrade), nodes.NewTokenCommand(), nodes.NewNodeCommand(), lctl.NewStatusCommand(),
-		nodes.NewUserCommand(), nodes.NewAlertCommand(), nodes.NewMaintenanceCommand(), nodes.NewKeyCommand(),
+		nodes.NewUserCommand(), nodes.NewAlertCommand(), nodes.NewMaintenanceCommand(), nodes.NewKeyCommand(), cli.NewClient(),
 		cli.NewRestore(cli.Restorer{Check: checkBackup, Restore: restore}), cli.NewPasswd(dash.TokenFile, dash.SetPassword),
 		service.NewCommand(), doctor.NewCommand(cli.BuildVersion(version)), doctor.NewDiagCommand(cli.BuildVersion(version)), manual.NewCommand()}
 }
@@ -52,6 +54,12 @@ func tools() []*cobra.Command {
 func start(ctx context.Context, cfg config.Config, log *slog.Logger) (cli.Node, error) {
 	process.KeepHeadroom()
 	return process.Start(ctx, cfg, cli.BuildVersion(version), log)
+}
+
+// startWorker is start for a client whose mounts outlive its process.
+func startWorker(ctx context.Context, cfg config.Config, log *slog.Logger, w *takeover.Worker) (cli.Worker, error) {
+	process.KeepHeadroom()
+	return process.StartWorker(ctx, cfg, cli.BuildVersion(version), log, w)
 }
 
 // checkBackup and restore are what the restore command does.

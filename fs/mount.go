@@ -61,6 +61,8 @@ type Options struct {
 	Answer mgc.Answer
 	// Number tells the mounts of a process apart in their statistics, from 0.
 	Number int
+	// PID is the process that servers name beside the mount; 0 is this one.
+	PID int
 }
 
 // Mount is a mounted file system.
@@ -68,7 +70,8 @@ type Mount struct {
 	o       Options
 	session *session.Session
 	kernel  *fusefs.Mount
-	// releaseName ends the claim to the name by which the servers know the mount.
+	// name is how the servers know the mount, and releaseName ends the claim to it.
+	name        string
 	releaseName func()
 }
 
@@ -78,18 +81,12 @@ func New(ctx context.Context, o Options) (*Mount, error) {
 		return nil, err
 	}
 	name, releaseName := mountpoint.Claim(o.FSName, o.Kernel.Dir)
-	s, err := session.Connect(ctx, session.Options{
-		Network: o.Network, MGS: o.MGS, FSName: o.FSName, Name: name, Number: o.Number, Version: o.Version,
-		ReadOnly: o.Kernel.ReadOnly, Sync: o.Kernel.Sync, DirSync: o.Kernel.DirSync,
-		Atime: o.Atime, NoDirAtime: o.NoDirAtime, LargeTables: o.LargeTables, WriteBack: o.WriteBack,
-		Timeout: o.Timeout, RetryLimit: o.RetryLimit, SavePath: o.SavePath, MaxEagerOSTs: o.MaxEagerOSTs,
-		Cache: o.Cache, Budget: o.Budget, Answer: o.Answer, Log: o.Log, Stats: o.Stats,
-	})
+	s, err := session.Connect(ctx, o.sessionOptions(name))
 	if err != nil {
 		releaseName()
 		return nil, fmt.Errorf("mount %s: %w", o.Kernel.Dir, err)
 	}
-	m := &Mount{o: o, session: s, releaseName: releaseName}
+	m := &Mount{o: o, session: s, name: name, releaseName: releaseName}
 	if err := m.startKernel(ctx); err != nil {
 		s.Abandon(ctx)
 		releaseName()
@@ -98,17 +95,33 @@ func New(ctx context.Context, o Options) (*Mount, error) {
 	return m, nil
 }
 
+func (o *Options) sessionOptions(name string) session.Options {
+	return session.Options{
+		Network: o.Network, MGS: o.MGS, FSName: o.FSName, Name: name, PID: o.PID, Number: o.Number, Version: o.Version,
+		ReadOnly: o.Kernel.ReadOnly, Sync: o.Kernel.Sync, DirSync: o.Kernel.DirSync,
+		Atime: o.Atime, NoDirAtime: o.NoDirAtime, LargeTables: o.LargeTables, WriteBack: o.WriteBack,
+		Timeout: o.Timeout, RetryLimit: o.RetryLimit, SavePath: o.SavePath, MaxEagerOSTs: o.MaxEagerOSTs,
+		Cache: o.Cache, Budget: o.Budget, Answer: o.Answer, Log: o.Log, Stats: o.Stats,
+	}
+}
+
 // startKernel mounts the session's fileset.
 func (m *Mount) startKernel(ctx context.Context) error {
-	files := m.session.Files()
-	root, err := files.Client.Resolve(ctx, m.o.Fileset)
+	root, err := m.session.Files().Client.Resolve(ctx, m.o.Fileset)
 	if err != nil {
 		return fmt.Errorf("mount %s: fileset %q: %w", m.o.Kernel.Dir, m.o.Fileset, err)
 	}
-	k := m.o.Kernel
+	k := m.kernelOptions()
+	k.Root = root
+	m.kernel, err = fusefs.Start(k)
+	return err
+}
+
+// kernelOptions lack the root.
+func (m *Mount) kernelOptions() fusefs.MountOptions {
+	k, files := m.o.Kernel, m.session.Files()
 	k.Client = files.Client
 	k.WriteBack = writeback.Wrap(files.Cache)
-	k.Root = root
 	k.ChecksAccepted = m.session.MDTHas(wire.FeatureChecked)
 	k.Source = m.source()
 	k.Spinners = rpc.SpinnersOf(m.o.Network)
@@ -116,8 +129,7 @@ func (m *Mount) startKernel(ctx context.Context) error {
 	k.Log = m.o.Log
 	k.Stats = m.o.Stats
 	k.StatsPrefix = m.session.StatsPrefix()
-	m.kernel, err = fusefs.Start(k)
-	return err
+	return k
 }
 
 // source is what df(1) shows: HOST:/fsname, as mount(8) is told it.

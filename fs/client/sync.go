@@ -32,6 +32,21 @@ func (c *Client) SyncFS(ctx context.Context) error { return c.syncTargets(ctx, &
 
 // syncTargets writes back and commits on every target. It fails if the mount has had more losses than reported, and brings that up to date.
 func (c *Client) syncTargets(ctx context.Context, reported *atomic.Int64) error {
+	if err := (syncer{c}).commitAll(ctx); err != nil {
+		return err
+	}
+	if losses := (syncer{c}).losses(); reported.Swap(losses) < losses {
+		return status.Errorf(status.IO, "client: this mount has lost data since it was synced last; its log says which")
+	}
+	return nil
+}
+
+// syncer is a Client as a whole, for a sync of the mount.
+type syncer struct{ c *Client }
+
+// commitAll writes back and commits on every target.
+func (s syncer) commitAll(ctx context.Context) error {
+	c := s.c
 	if err := c.deferrer().Flush(ctx); err != nil {
 		return err
 	}
@@ -52,12 +67,14 @@ func (c *Client) syncTargets(ctx context.Context, reported *atomic.Int64) error 
 			return err
 		}
 	}
-	losses := int64(c.lost.Load())
-	for _, mdt := range c.mdts.All() {
+	return nil
+}
+
+// losses counts the evictions, and the closed files that have lost data.
+func (s syncer) losses() int64 {
+	losses := int64(s.c.lost.Load())
+	for _, mdt := range s.c.mdts.All() {
 		losses += int64(mdt.Epoch())
 	}
-	if reported.Swap(losses) < losses {
-		return status.Errorf(status.IO, "client: this mount has lost data since it was synced last; its log says which")
-	}
-	return nil
+	return losses
 }

@@ -35,6 +35,7 @@ type backlog struct {
 	releases, others fair.Queue
 	sleepers         int  // readers in a read(2) that blocks; guarded by mu
 	nonblocking      bool // the descriptor's mode; guarded by mu
+	stopped          bool // nothing more is read: see stopReading; guarded by mu
 	// user has sent the last request, and shared is what is left of sharedRequests. guarded by mu
 	user    uint64
 	shared  int
@@ -54,13 +55,17 @@ func (s *server) hasRequest() bool { return s.backlog.size.Load() > 0 || s.pendi
 func (s *server) receive(r *reader) error {
 	q := &s.backlog
 	q.mu.Lock()
-	if q.sleepers == 0 && q.shared > 0 && s.hasRequest() {
+	if q.sleepers == 0 && q.shared > 0 && !q.stopped && s.hasRequest() {
 		s.fillBacklogLocked()
 	}
 	if b := q.takeLocked(); b != nil {
 		q.mu.Unlock()
 		s.exchange(r, b)
 		return nil
+	}
+	if q.stopped {
+		q.mu.Unlock()
+		return errStopped
 	}
 	err := q.setNonblockingLocked(s.fd, false)
 	q.sleepers++
@@ -73,6 +78,8 @@ func (s *server) receive(r *reader) error {
 	q.sleepers--
 	if err == nil {
 		s.noteFlowLocked(r.b.header())
+	} else if q.stopped {
+		return errStopped
 	}
 	return err
 }
@@ -94,7 +101,7 @@ func (s *server) fillBacklogLocked() {
 			return
 		}
 		q.size.Add(1)
-		if h.Opcode == kernelRelease || h.Opcode == kernelReleasedir || isForget(h) {
+		if isRelease(h) || isForget(h) {
 			q.releases.Put(fair.Flow{}, b)
 		} else {
 			q.others.Put(s.noteFlowLocked(h), b)

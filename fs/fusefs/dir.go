@@ -2,6 +2,7 @@ package fusefs
 
 import (
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	"github.com/strakefs/strake/fs/mdc"
 )
 
@@ -15,7 +16,7 @@ func (f *FS) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut)
 	if err != nil {
 		return f.code("opendir", in.NodeId, err)
 	}
-	fh := f.nextFh.Add(1)
+	fh := f.numbers.add(&in.InHeader, ledger.Handle{Node: in.NodeId, Flags: in.Flags, Dir: true})
 	f.dirs.Store(fh, d)
 	*out = fuse.OpenOut{Fh: fh}
 	return fuse.OK
@@ -23,6 +24,7 @@ func (f *FS) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut)
 
 // ReleaseDir closes a folder.
 func (f *FS) ReleaseDir(in *fuse.ReleaseIn) {
+	f.numbers.remove(in.Fh)
 	if d, ok := f.dirs.LoadAndDelete(in.Fh); ok {
 		f.counts[opClose].Inc()
 		d.Release()
@@ -55,7 +57,7 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 func (f *FS) readDir(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, fn func(*mdc.Dirent, bool) bool) fuse.Status {
 	d, ok := f.dirs.Load(in.Fh)
 	if !ok {
-		return fuse.EBADF
+		return f.numbers.unknown(in.Fh)
 	}
 	ctx := f.begin(cancel, in.Pid, opReaddir)
 	defer f.requests.free(ctx)

@@ -15,6 +15,8 @@
 //
 // Reading: turn.go says which goroutines read requests, park.go how one of them serves several at once, backlog.go in which order.
 //
+// Restarts (package takeover): gate.go holds requests, freeze.go leaves the mount, successor.go takes it over, and recover.go comes first after a crash.
+//
 // Lock order: none of this package's locks is held across a call of the client, but turns.mu across the methods of wakeup.Reply.
-// backlog.mu comes before turns.mu.
+// backlog.mu comes before turns.mu. requestGate.mu and turns.mu are held across the release of a held request, which waits for nothing.
 package fusefs

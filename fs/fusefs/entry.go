@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/writeback"
@@ -201,8 +202,9 @@ func (f *FS) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { return fuse.E
 
 // opened answers an open with these flags of open(2).
 func (f *FS) opened(ctx context.Context, caller *fuse.InHeader, file writeback.File, flags uint32) fuse.OpenOut {
-	out := fuse.OpenOut{Fh: f.nextFh.Add(1)}
+	out := fuse.OpenOut{Fh: f.numbers.add(caller, ledger.Handle{Node: f.number(file.FID()), Flags: flags})}
 	f.files.Store(out.Fh, file)
+	defer f.numbers.change(out.Fh, func(r *ledger.Handle) { r.Paged = out.OpenFlags&fuse.FOPEN_DIRECT_IO == 0 })
 	h := file.Ordinary()
 	if h == nil { // Without FOPEN_KEEP_CACHE the kernel drops the file's pages, which no lock has covered.
 		out.OpenFlags = pick[uint32](file.Direct(), fuse.FOPEN_DIRECT_IO, 0)
@@ -220,7 +222,7 @@ func (f *FS) opened(ctx context.Context, caller *fuse.InHeader, file writeback.F
 func (f *FS) handle(ctx context.Context, in *fuse.InHeader, fh uint64) (*client.Handle, fuse.Status) {
 	file, ok := f.files.Load(fh)
 	if !ok {
-		return nil, fuse.EBADF
+		return nil, f.numbers.unknown(fh)
 	}
 	h, err := file.Handle(ctx)
 	return h, f.code("open", in.NodeId, err)
@@ -312,6 +314,7 @@ func (f *FS) openFile(ctx *requestContext, who *mdc.Caller, in *fuse.OpenIn, a *
 
 // Release ends an open file.
 func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
+	f.numbers.remove(in.Fh)
 	if file, ok := f.files.LoadAndDelete(in.Fh); ok {
 		f.counts[opClose].Inc()
 		f.cache.Pages.Release(in.Fh)

@@ -9,7 +9,9 @@ import (
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/status"
 )
 
 // flockOf translates a request about a lock of an application. The kernel's ranges include their last byte.
@@ -93,9 +95,27 @@ func (f *FS) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Status
 		return code
 	}
 	l.Wait, l.Signal = wait, cancel
+	if wait {
+		var end func()
+		l.Signal, end = f.gate.waitForLock(cancel)
+		defer end()
+	}
 	err := h.Flock(ctx, &l)
+	if status.Of(err) == status.Interrupted && ctx.Err() == nil && !isClosed(cancel) {
+		return withdrawn
+	}
 	if err == nil && l.Op != ldlm.FlockUnlock {
+		f.numbers.change(in.Fh, func(r *ledger.Handle) { r.Locked = true })
 		f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, kernelcache.HoldsNothing)
 	}
 	return f.code("setlk", in.NodeId, err)
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
 }

@@ -26,14 +26,14 @@ func isForget(h *fuse.InHeader) bool {
 	return h.Opcode == kernelForget || h.Opcode == kernelBatchForget
 }
 
-// forget serves such a request. A batch has count(4) 0(4), then node(8) lookups(8) for each.
-func (s *server) forget(b *buffers) {
-	if h := b.header(); h.Opcode == kernelForget {
-		s.fs.Forget(h.NodeId, requestOf[fuse.ForgetIn](b).Nlookup)
+// forEachForgotten calls forget for each node of such a request. A batch has count(4) 0(4), then node(8) lookups(8) for each.
+func forEachForgotten(request []byte, forget func(node, lookups uint64)) {
+	if in := (*fuse.ForgetIn)(unsafe.Pointer(&request[0])); in.Opcode == kernelForget {
+		forget(in.NodeId, in.Nlookup)
 		return
 	}
-	for one := range slices.Chunk(b.in[0][unsafe.Sizeof(fuse.InHeader{})+8:], 16) {
-		s.fs.Forget(binary.NativeEndian.Uint64(one), binary.NativeEndian.Uint64(one[8:]))
+	for one := range slices.Chunk(request[unsafe.Sizeof(fuse.InHeader{})+8:], 16) {
+		forget(binary.NativeEndian.Uint64(one), binary.NativeEndian.Uint64(one[8:]))
 	}
 }
 

@@ -2,7 +2,6 @@ package fusefs
 
 import (
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -12,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	released "github.com/strakefs/strake/fs/internal/writeback"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/stats"
@@ -40,6 +40,8 @@ type Options struct {
 	// Stats gets the mount's stats file, "<StatsPrefix>stats"; it may be nil.
 	Stats       *stats.Registry
 	StatsPrefix string
+	// ledger is nil for a mount that ends with its process.
+	ledger *ledger.Ledger
 }
 
 // FS serves one mount.
@@ -56,7 +58,8 @@ type FS struct {
 	counts   counts
 	cache    *kernelcache.Cache
 	nodes    kernelcache.Nodes
-	nextFh   atomic.Uint64
+	numbers  handleNumbers
+	gate     requestGate
 	files    *xsync.Map[uint64, writeback.File]
 	dirs     *xsync.Map[uint64, *client.Dir]
 	retries  retries
@@ -73,7 +76,12 @@ func newFS(o Options, k *kernelcache.Conn) *FS {
 	f.requests.gone, f.requests.dropping = k.Gone, k.Dropping
 	f.requests.fresh = o.Stats.Control(o.StatsPrefix+"control_fresh_context", "each request makes the context that it waits with.", nil)
 	f.callers.init(&o)
-	f.cache = kernelcache.New(kernelcache.Options{Nodes: f.nodes, Client: o.Client, Conn: k, Proc: f.callers.proc, Log: o.Log, Stats: o.Stats, StatsPrefix: o.StatsPrefix})
+	f.cache = kernelcache.New(kernelcache.Options{
+		Nodes: f.nodes, Client: o.Client, Conn: k, Proc: f.callers.proc, Ledger: o.ledger, Log: o.Log, Stats: o.Stats, StatsPrefix: o.StatsPrefix,
+	})
+	if o.ledger != nil {
+		f.numbers.load(o.ledger)
+	}
 	if o.Stats != nil {
 		o.Stats.Func(o.StatsPrefix+"kernel_inodes", "Inodes that the kernel has cached.", f.cache.Inodes.Len)
 		o.Stats.Func(o.StatsPrefix+"missing_objects", "1 if a call has failed in the last ten minutes because an object does not exist.", f.missing.recent)

@@ -25,7 +25,7 @@ func (c cachedFile) LastPage() *kernelcache.LastPage { return &c.Handle.LastPage
 func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	file, ok := f.files.Load(in.Fh)
 	if !ok {
-		return nil, fuse.EBADF
+		return nil, f.numbers.unknown(in.Fh)
 	}
 	ctx := f.begin(cancel, in.Pid, opRead)
 	defer f.requests.free(ctx)
@@ -68,7 +68,8 @@ const writeKillSuidgid = 1 << 2
 func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (uint32, fuse.Status) {
 	file, ok := f.files.Load(in.Fh)
 	if !ok {
-		return 0, fuse.EBADF
+		f.takeover().RefuseWrite(in)
+		return 0, f.numbers.unknown(in.Fh)
 	}
 	ctx := f.begin(cancel, in.Pid, opWrite)
 	defer f.requests.free(ctx)
@@ -123,7 +124,7 @@ func (f *FS) write(ctx *requestContext, h *client.Handle, in *fuse.WriteIn, data
 func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	file, ok := f.files.Load(in.Fh)
 	if !ok {
-		return fuse.EBADF
+		return f.numbers.unknown(in.Fh)
 	}
 	ctx := f.begin(cancel, in.Pid, opFlush)
 	defer f.requests.free(ctx)
@@ -141,7 +142,7 @@ func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 func (f *FS) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	file, ok := f.files.Load(in.Fh)
 	if !ok {
-		return fuse.EBADF
+		return f.numbers.unknown(in.Fh)
 	}
 	ctx := f.begin(cancel, in.Pid, opFsync)
 	defer f.requests.free(ctx)

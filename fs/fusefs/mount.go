@@ -11,10 +11,12 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	"github.com/strakefs/strake/fs/mounttab"
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/internal/fusermount"
 	"github.com/strakefs/strake/internal/mountpoint"
+	"github.com/strakefs/strake/internal/takeover"
 	"golang.org/x/sys/unix"
 )
 
@@ -35,6 +37,8 @@ type MountOptions struct {
 	Idmap    Idmap
 	// ChecksAccepted says that the MDT accepts the kernel's permission checks from this client (wire.FeatureChecked).
 	ChecksAccepted bool
+	// Keep prepares the mount for a successor of this process: see Mount.Kept.
+	Keep bool
 	// idmapped says that the kernel is offered id-mapped mounts.
 	idmapped bool
 }
@@ -71,6 +75,8 @@ type Mount struct {
 	kernel *kernelcache.Conn
 	dir    string
 	served chan struct{}
+	server *server
+	kept   takeover.Kept
 }
 
 // Errors of Start.
@@ -137,6 +143,11 @@ func Start(o MountOptions) (*Mount, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
 	}
+	if o.Keep {
+		if o.ledger, err = ledger.New(); err != nil {
+			o.Log.Warn("the mount will end with its client, which cannot be restarted", "dir", o.Dir, "err", err)
+		}
+	}
 	m := &Mount{dir: o.Dir, served: make(chan struct{})}
 	o.Dir = dir
 	attach := attachAndWarn
@@ -163,22 +174,32 @@ func Start(o MountOptions) (*Mount, error) {
 	m.fs = newFS(o.Options, k)
 	o.idmapped = m.fs.allowsIdmap(&o)
 	// The server owns fd from here on, whether it starts or not.
-	s, _, err := newServer(fd, m.fs, &o)
+	m.server, _, err = newServer(fd, m.fs, &o)
 	if err != nil {
 		undo()
 		m.fs.close()
 		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
 	}
-	m.fs.requests.turns = &s.turns
-	o.Client.SetKernel(m.fs)
-	m.fs.cache.Start()
-	go func() {
-		s.serve()
-		m.fs.close()
-		close(m.served)
-	}()
+	if o.ledger != nil {
+		m.keep(&o)
+	}
+	m.serve(&o, nil)
 	m.raiseReadAhead()
 	return m, nil
+}
+
+// serve serves the held requests, and the kernel's, in the background.
+func (m *Mount) serve(o *MountOptions, held []*heldRequest) {
+	m.fs.requests.turns = &m.server.turns
+	o.Client.SetKernel(m.fs)
+	m.fs.cache.Start()
+	m.server.serveHeld(held)
+	go func() {
+		if m.server.serve() {
+			m.fs.close()
+			close(m.served)
+		}
+	}()
 }
 
 func serverOptions(o *MountOptions) *fuse.MountOptions {

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/internal/takeover"
 )
 
 // nextLayoutsMax bounds the threads that have named a layout and not used it yet. At the bound those that have ended are forgotten, and when
@@ -58,4 +59,24 @@ func (n *nextLayouts) forget(h *fuse.InHeader) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.of, h.Pid)
+}
+
+// export and inherit pass the templates to a successor.
+func (n *nextLayouts) export() map[uint32]takeover.NextLayout {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	state := map[uint32]takeover.NextLayout{}
+	for thread, l := range n.of {
+		state[thread] = takeover.NextLayout{UID: l.uid, Dir: l.folder, Template: l.template}
+	}
+	return state
+}
+
+func (n *nextLayouts) inherit(state map[uint32]takeover.NextLayout) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.of = map[uint32]nextLayout{}
+	for thread, l := range state {
+		n.of[thread] = nextLayout{l.UID, l.Dir, l.Template}
+	}
 }

@@ -1,6 +1,7 @@
 package fusefs
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -63,6 +64,8 @@ type server struct {
 	large, streams sync.Pool
 	pages          huge.Source
 	backlog        backlog
+	// initRequest is the kernel's INIT.
+	initRequest []byte
 	turns
 }
 
@@ -96,15 +99,21 @@ func answersMuch(h *fuse.InHeader) bool {
 	return false
 }
 
-// newServer answers the kernel's first request, and tells what that says the kernel can do. It owns fd, also after an error.
-func newServer(fd int, fs fuse.RawFileSystem, o *MountOptions) (s *server, capabilities uint64, err error) {
-	s = &server{fd: fd, fs: fs, protocol: fuse.NewProtocolServer(fs, serverOptions(o)), log: o.Log}
+// makeServer makes a server that has yet to see the kernel's INIT.
+func makeServer(fd int, fs fuse.RawFileSystem, o *MountOptions) *server {
+	s := &server{fd: fd, fs: fs, protocol: fuse.NewProtocolServer(fs, serverOptions(o)), log: o.Log}
 	s.turns.init(s.work, s.hasRequest, o.Spinners)
 	if o.WriteBack != nil { // Its requests seldom wait for a server, so one reader is the limit for several tasks.
 		s.turns.most = max(s.turns.most, 2)
 	}
 	s.large.New = func() any { return new([largeBytes]byte) }
 	s.streams.New = func() any { return (*[largeBytes]byte)(s.pages.Make(largeBytes)) }
+	return s
+}
+
+// newServer answers the kernel's first request, and tells what that says the kernel can do. It owns fd, also after an error.
+func newServer(fd int, fs fuse.RawFileSystem, o *MountOptions) (s *server, capabilities uint64, err error) {
+	s = makeServer(fd, fs, o)
 	b := newBuffers()
 	h, err := s.read(b)
 	if err == nil && h.Opcode != kernelInit {
@@ -114,21 +123,31 @@ func newServer(fd int, fs fuse.RawFileSystem, o *MountOptions) (s *server, capab
 		_ = unix.Close(fd)
 		return nil, 0, fmt.Errorf("the kernel's first request: %w", err)
 	}
-	init := requestOf[fuse.InitIn](b)
-	capabilities = init.Flags64()
-	if mount, ok := fs.(*FS); ok {
-		s.mount, s.cache = mount, mount.cache
-		s.cache.Init(init)
-	}
+	capabilities = requestOf[fuse.InitIn](b).Flags64()
+	s.init(b)
 	s.answer(b)
 	return s, capabilities, nil
 }
 
-// serve returns when the connection has ended, and all requests.
-func (s *server) serve() {
+// init takes note of the INIT request in b.
+func (s *server) init(b *buffers) {
+	s.initRequest = bytes.Clone(b.in[0])
+	if mount, ok := s.fs.(*FS); ok {
+		s.mount, s.cache = mount, mount.cache
+		s.cache.Init(requestOf[fuse.InitIn](b))
+	}
+}
+
+// serve returns when the connection has ended or is left to a successor, and all requests have. It reports whether the connection has ended.
+func (s *server) serve() (ended bool) {
 	s.begin()
 	s.workers.Wait()
-	_ = unix.Close(s.fd)
+	s.backlog.mu.Lock()
+	defer s.backlog.mu.Unlock()
+	if !s.backlog.stopped {
+		_ = unix.Close(s.fd)
+	}
+	return !s.backlog.stopped
 }
 
 // work reads and serves whenever it has a turn.
@@ -136,7 +155,7 @@ func (s *server) work(r *reader) {
 	for more := true; more; more = s.next(r) {
 		if !s.choose(r) {
 			if err := s.receive(r); err != nil {
-				if s.end(r) && !errors.Is(err, unix.ENODEV) {
+				if s.end(r) && !errors.Is(err, unix.ENODEV) && !errors.Is(err, errStopped) {
 					s.log.Error("the kernel's requests cannot be read", "err", err)
 				}
 				return
@@ -180,8 +199,23 @@ func (s *server) read(b *buffers) (*fuse.InHeader, error) {
 	}
 }
 
-// answer serves the request in b.
+// answer serves the request in b, or holds it.
 func (s *server) answer(b *buffers) {
+	if s.mount == nil {
+		s.reply(b)
+	}
+	for answered := s.mount == nil; !answered && s.mount.gate.enter(b.in[0], s.heldFrom); {
+		answered = s.reply(b)
+		s.mount.gate.leave()
+	}
+	if b.largeIn != nil {
+		s.large.Put(b.largeIn)
+	}
+	b.in[0], b.largeIn = nil, nil
+}
+
+// reply serves the request in b, and reports false if that was withdrawn.
+func (s *server) reply(b *buffers) (answered bool) {
 	h := b.header()
 	outs := &s.large
 	if h.Opcode == kernelRead && sizeOfIO(h) >= maxWrite/2 {
@@ -194,19 +228,19 @@ func (s *server) answer(b *buffers) {
 	if s.mount != nil {
 		s.cache.Received(h)
 	}
-	if n := s.handle(b); n > 0 {
+	n := s.handle(b)
+	answered = n == 0 || (*fuse.OutHeader)(unsafe.Pointer(&b.out[0][0])).Status != -int32(withdrawn)
+	if n > 0 && answered {
 		_, _ = unix.Write(s.fd, b.out[0][:n]) // It fails where nobody waits for the answer any more.
 	}
 	if s.mount != nil {
 		s.cache.Replied(h)
 	}
-	if b.largeIn != nil {
-		s.large.Put(b.largeIn)
-	}
 	if b.largeOut != nil {
 		outs.Put(b.largeOut)
 	}
-	b.in[0], b.out[0], b.largeIn, b.largeOut = nil, nil, nil, nil
+	b.out[0], b.largeOut = nil, nil
+	return answered
 }
 
 // handle puts the answer to the request in b there, and tells its length; 0 where the kernel wants none.
@@ -221,7 +255,7 @@ func (s *server) handle(b *buffers) int {
 	switch {
 	case internal:
 	case isForget(h):
-		s.forget(b)
+		forEachForgotten(b.in[0], s.fs.Forget)
 		return 0
 	case isFrequent(h):
 		size, code = s.frequent(b)
@@ -233,10 +267,15 @@ func (s *server) handle(b *buffers) int {
 			return n
 		}
 	}
+	return putReplyHeader(b.out[0], h, size, code)
+}
+
+// putReplyHeader completes a reply whose body has size bytes, and returns its length.
+func putReplyHeader(reply []byte, h *fuse.InHeader, size uintptr, code fuse.Status) int {
 	out := fuse.OutHeader{Length: outHeaderSize, Status: -int32(code), Unique: h.Unique}
 	if code.Ok() {
 		out.Length += uint32(size)
 	}
-	*(*fuse.OutHeader)(unsafe.Pointer(&b.out[0][0])) = out
+	*(*fuse.OutHeader)(unsafe.Pointer(&reply[0])) = out
 	return int(out.Length)
 }

@@ -87,6 +87,9 @@ func (f *File) SetUser(uid uint32) { f.job.SetUser(uid) }
 // SetGroup names the primary group of that user.
 func (f *File) SetGroup(gid uint32) { f.job.SetGroup(gid) }
 
+// Job returns what SetJob, SetUser and SetGroup were given.
+func (f *File) Job() (job []byte, uid, gid uint32) { return f.job.Get() }
+
 // enter lets a call in beside others. Its locks are pinned already: whoever is inside waits for no lock, so that who has one pinned may
 // wait to get in.
 func (f *File) enter(ctx context.Context, v *view) error {

@@ -67,6 +67,11 @@ func (j *Job) Set(name []byte) {
 	j.name.Store(&name)
 }
 
+// Get returns what Set, SetUser and SetGroup were given.
+func (j *Job) Get() (name []byte, uid, gid uint32) {
+	return j.append(nil), j.user.Load() - 1, j.group.Load() - 1
+}
+
 // append adds the job's name to b.
 func (j *Job) append(b []byte) []byte {
 	if j == nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/takeover"
 )
 
 // Kinds of peers, as ConnectRequest.Kind has them.
@@ -199,6 +200,8 @@ type Import struct {
 	lastErr   error              // of the last connect that failed; guarded by mu
 	history   history            // of states; guarded by mu
 	arrival   arrival            // guarded by mu
+	export    takeover.Export    // as the last connect has said; guarded by mu
+	resumed   takeover.Export    // see Resume; guarded by mu
 	attempts  int                // connects tried; guarded by mu
 	address   string             // of the connection, or of the last one; guarded by mu
 	cancel    context.CancelFunc // ends the driver; nil before it runs; guarded by mu
@@ -439,11 +442,19 @@ func (i *Import) Close(ctx context.Context) error {
 	if k := status.Of(err); k == status.NotSystem || k == status.NotConnected || k == status.TimedOut && ctx.Err() == nil {
 		err = nil
 	}
+	if !i.shutDown() {
+		return nil
+	}
+	return err
+}
+
+// shutDown cuts the connections and waits for the import's goroutines. It reports whether it is the first to.
+func (i *Import) shutDown() (first bool) {
 	i.mu.Lock()
 	if i.state == StateClosed {
 		i.mu.Unlock()
 		i.driver.Wait()
-		return nil
+		return false
 	}
 	i.state = StateClosed
 	i.full.Store(nil)
@@ -456,5 +467,5 @@ func (i *Import) Close(ctx context.Context) error {
 	i.mu.Unlock()
 	i.driver.Wait()
 	i.calls.wait()
-	return err
+	return true
 }

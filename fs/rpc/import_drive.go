@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/takeover"
 )
 
 const (
@@ -46,6 +47,7 @@ func newDriver(i *Import) *driver {
 	d.stage.ended = make(chan event, 1)
 	i.mu.Lock()
 	d.m.setAddresses(len(i.addresses))
+	d.m.generation, d.life = i.resumed.Generation, i.resumed.Life
 	i.mu.Unlock()
 	return d
 }
@@ -254,6 +256,7 @@ func (d *driver) connected(ctx context.Context, addr string, ls *links, reply *w
 	i.marksReserve.Store(wire.Features(reply.Features).Has(wire.FeatureReserve))
 	i.mu.Lock()
 	i.address = addr
+	i.export = takeover.Export{Generation: reply.Generation, Instance: reply.Instance, Life: reply.Life}
 	i.mu.Unlock()
 	ls.inFlight = i.allowedBy(reply)
 	i.grantInFlight(ls.inFlight)

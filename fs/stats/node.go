@@ -128,5 +128,8 @@ func (n *Node) Do(value string) (answer string, err error) {
 	if n.e == nil {
 		return "", ErrReadOnly
 	}
-	return n.e.Do(value)
+	if answer, err = n.e.Do(value); err == nil {
+		n.r.byHand.note(n.e, value)
+	}
+	return answer, err
 }

@@ -111,6 +111,7 @@ func (r *Registry) settle(e *Entry, was string, had bool) {
 		if !ok || had && value == was {
 			return
 		}
+		r.byHand.forget(e.Path)
 		if err := e.Set(value); err != nil {
 			refused(e.Path, fmt.Errorf("permanent value %q: %w", value, err))
 		}

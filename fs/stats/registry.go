@@ -26,7 +26,8 @@ type Registry struct {
 
 // tree is what a Registry shares with its scopes.
 type tree struct {
-	mu sync.RWMutex
+	byHand byHand
+	mu     sync.RWMutex
 	// paths orders the keys of entries. An MDS has some 30 for each OST, so no change may take a pass over all. The B-tree has no
 	// entries itself: the stale slots of its nodes would keep a stopped target in memory. guarded by mu
 	paths    btree.Set[string]

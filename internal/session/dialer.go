@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
@@ -27,7 +28,7 @@ func newDialer(o *Options) dialer {
 	}
 	d := dialer{number: o.Number, common: rpc.ImportOptions{
 		Transport: o.Network, FSName: o.FSName, Kind: rpc.KindClient, ReadOnly: o.ReadOnly,
-		Peer:       fmt.Sprintf("%s:%s (pid %d)", host, o.Name, os.Getpid()),
+		Peer:       fmt.Sprintf("%s:%s (pid %d)", host, o.Name, cmp.Or(o.PID, os.Getpid())),
 		RetryLimit: o.RetryLimit, Log: o.Log, Stats: o.Stats,
 	}}
 	_, _ = rand.Read(d.common.UUID[:]) // It never fails.

@@ -31,6 +31,8 @@ type Options struct {
 	FSName  string
 	// Name is how servers name the session after its host. A mount gives its mount point.
 	Name string
+	// PID is the process that servers name beside it; 0 is this one.
+	PID int
 	// Number tells the sessions of a process apart in their statistics, from 0.
 	Number  int
 	Version string
@@ -109,6 +111,12 @@ func (s *Session) start(ctx context.Context) error {
 	if err := s.mdt.connect(ctx, s.o.Timeout); err != nil {
 		return err
 	}
+	s.startClient(config)
+	return nil
+}
+
+// startClient sets up all that lies above the connection to the MDT.
+func (s *Session) startClient(config *wirepb.Config) {
 	if s.o.SavePath != "" {
 		s.mgc.Keep()
 	}
@@ -129,7 +137,6 @@ func (s *Session) start(ctx context.Context) error {
 	s.writeBack = s.newWriteBack()
 	s.mdt.attach(s.client, s.writeBack)
 	s.mdt.keys.start(s.mdt.mdc, s.osts.data, s.o.Log)
-	return nil
 }
 
 // fetchConfig connects to the MGS and fetches the configuration. Without a reply it takes the saved one. It waits for a configuration that has

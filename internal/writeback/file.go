@@ -146,3 +146,6 @@ func (f File) Close() {
 	}
 	f.handle.Release()
 }
+
+// Ordinary is the File of a handle.
+func Ordinary(h *client.Handle) File { return File{handle: h} }

@@ -150,7 +150,7 @@ func (m *mounts) coreShares(t *testing.T, length time.Duration) map[string]float
 	add := func(sign float64) {
 		for _, n := range m.nodes {
 			var spent unix.Timespec
-			must(t, unix.ClockGettime(int32(^n.cmd.Process.Pid<<3|2), &spent)) // the id that clock_getcpuclockid(3) gives
+			must(t, unix.ClockGettime(int32(^n.workerPID()<<3|2), &spent)) // the id that clock_getcpuclockid(3) gives
 			shares[n.name] += sign * 100 * float64(spent.Nano()) / float64(length)
 		}
 	}

@@ -125,7 +125,11 @@ func (m *mounts) client(t testing.TB, i int) *node {
 func (n *node) signal(t testing.TB, sig syscall.Signal) {
 	t.Helper()
 	n.killed = n.killed || sig == syscall.SIGKILL
-	must(t, n.cmd.Process.Signal(sig))
+	if sig == syscall.SIGSTOP || sig == syscall.SIGCONT { // A supervisor cannot pass these on.
+		must(t, syscall.Kill(n.workerPID(), sig))
+	} else {
+		must(t, n.cmd.Process.Signal(sig))
+	}
 	if sig == syscall.SIGSTOP {
 		must(t, poll(10*time.Second, n.stands))
 	}
@@ -133,7 +137,7 @@ func (n *node) signal(t testing.TB, sig syscall.Signal) {
 
 // stands asks for another try while a thread of the node runs, or sleeps so that it can be woken.
 func (n *node) stands() error {
-	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", n.cmd.Process.Pid))
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", n.workerPID()))
 	for _, path := range threads {
 		b, _ := os.ReadFile(path) // It may have ended.
 		if text := string(b); strings.Contains(text, ") R ") || strings.Contains(text, ") S ") {

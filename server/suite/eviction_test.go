@@ -410,7 +410,8 @@ func TestAKilledClientLeavesThoughItWaitsForItself(t *testing.T) {
 		})
 	}
 	// A thread that a SIGSTOP does not reach is such a one.
-	victim := m.client(t, 1).cmd.Process
+	victim, err := os.FindProcess(m.client(t, 1).workerPID())
+	must(t, err)
 	must(t, poll(time.Minute, func() error {
 		must(t, victim.Signal(unix.SIGSTOP))
 		time.Sleep(50 * time.Millisecond)

@@ -888,7 +888,7 @@ func (c *cluster) resident(t testing.TB) int64 {
 	t.Helper()
 	var pages, sum int64
 	for _, n := range c.nodes {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", n.cmd.Process.Pid))
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", n.workerPID()))
 		if err != nil {
 			t.Fatalf("memory of %s: %v", n.name, err)
 		}

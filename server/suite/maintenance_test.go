@@ -69,6 +69,7 @@ func (r *machineRoom) maintainHosts(*roomHost) roomFault {
 			h.again(r.t)
 		})
 	}
+	r.restartClients(nil)
 	return f
 }
 

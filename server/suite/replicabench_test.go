@@ -155,7 +155,7 @@ func (g *replicaGroup) fill(files int) {
 
 // watchMemory samples the anonymous memory of a node until peakMiB is called.
 func watchMemory(t testing.TB, n *node) (peakMiB func() float64) {
-	path, result := fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid), make(chan float64)
+	path, result := fmt.Sprintf("/proc/%d/status", n.workerPID()), make(chan float64)
 	go func() {
 		for peak := 0.0; t.Context().Err() == nil; {
 			text, _ := os.ReadFile(path) // The test notices the end of a process elsewhere.

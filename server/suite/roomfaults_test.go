@@ -53,6 +53,8 @@ func (r *machineRoom) kinds() []faultKind {
 		faultKind{name: "rollback-host", begin: r.rollBackHost},
 		faultKind{name: "clone", begin: r.cloneHost},
 		faultKind{name: "client", begin: r.killWithClient},
+		faultKind{name: "client-restart", begin: r.restartClients},
+		faultKind{name: "client-crash", begin: r.crashClient},
 		faultKind{name: "writer", begin: r.killWriter},
 	)
 }

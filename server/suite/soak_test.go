@@ -115,7 +115,7 @@ func (c *cluster) footprint(t *testing.T, name string) (f footprint) {
 	if len(n.data) > 0 {
 		f.DatabaseKiB = sum("osd-strake.*.database_bytes") >> 10
 	}
-	proc := fmt.Sprintf("/proc/%d/", n.cmd.Process.Pid)
+	proc := fmt.Sprintf("/proc/%d/", n.workerPID())
 	text, err := os.ReadFile(proc + "status")
 	must(t, err)
 	_, rest, _ := strings.Cut(string(text), "RssAnon:")
@@ -132,7 +132,7 @@ func (c *cluster) awaitCallersForgotten(t *testing.T) {
 	t.Helper()
 	for _, n := range c.nodes {
 		must(t, poll(time.Minute, func() error {
-			open, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", n.cmd.Process.Pid))
+			open, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", n.workerPID()))
 			var kept []string
 			for _, fd := range open {
 				if to, _ := os.Readlink(fd); strings.HasSuffix(to, "/syscall") || strings.Contains(to, "pidfd") {

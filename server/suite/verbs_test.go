@@ -175,8 +175,8 @@ func TestAbortRecovery(t *testing.T) {
 		must(t, errors.Join(err, f.Sync(), f.Close()))
 	}
 	oss := c.server(t, 0)
-	must(t, clients[1].cmd.Process.Signal(syscall.SIGSTOP))
-	defer func() { must(t, clients[1].cmd.Process.Signal(syscall.SIGCONT)) }()
+	must(t, syscall.Kill(clients[1].workerPID(), syscall.SIGSTOP))
+	defer func() { must(t, syscall.Kill(clients[1].workerPID(), syscall.SIGCONT)) }()
 	oss.kill(t)
 	must(t, oss.start())
 	type view struct {

@@ -50,7 +50,7 @@ type footprint struct {
 
 // residentBytes is the memory of a process without its mapped files.
 func (p *process) residentBytes() (int64, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.worker()))
 	_, line, _ := strings.Cut(string(text), "RssAnon:")
 	var kib int64
 	if _, bad := fmt.Sscan(line, &kib); bad != nil {

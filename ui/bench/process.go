@@ -11,10 +11,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/strakefs/strake/fs/mounttab"
+	"github.com/strakefs/strake/ui/internal/supervisor"
 	"golang.org/x/sys/unix"
 )
 
@@ -137,4 +140,25 @@ func freePorts(n int) (ports []string, err error) {
 		}
 	}
 	return nil, fmt.Errorf("bench: no %d free ports from %d to %d: %w", n, least, most, err)
+}
+
+// children lists the ids of the process's children.
+func (p *process) children() (pids []string) {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", p.cmd.Process.Pid))
+	for _, name := range threads {
+		text, _ := os.ReadFile(name) // A thread may have ended.
+		pids = append(pids, strings.Fields(string(text))...)
+	}
+	return pids
+}
+
+// worker is the process that does the work: that of a client is a child of the one that was started.
+func (p *process) worker() int {
+	for _, child := range p.children() {
+		line, _ := os.ReadFile("/proc/" + child + "/cmdline") // The child may have ended.
+		if pid, err := strconv.Atoi(child); err == nil && supervisor.IsWorker(strings.Split(string(line), "\x00")[1:]) {
+			return pid
+		}
+	}
+	return p.cmd.Process.Pid
 }

@@ -140,11 +140,7 @@ func privateMiB(list []*process) (mib float64, err error) {
 	var pids []string
 	for _, p := range list {
 		pids = append(pids, fmt.Sprint(p.cmd.Process.Pid))
-		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", p.cmd.Process.Pid))
-		for _, name := range threads {
-			text, _ := os.ReadFile(name) // A thread may have ended.
-			pids = append(pids, strings.Fields(string(text))...)
-		}
+		pids = append(pids, p.children()...)
 	}
 	for _, pid := range pids {
 		text, err := os.ReadFile("/proc/" + pid + "/smaps_rollup")

@@ -122,7 +122,7 @@ func cpuOf(list []*process) (time.Duration, error) {
 	sum := time.Duration(0)
 	for _, p := range list {
 		var t unix.Timespec
-		if err := unix.ClockGettime(cpuClock(p.cmd.Process.Pid), &t); err != nil {
+		if err := unix.ClockGettime(cpuClock(p.worker()), &t); err != nil {
 			return 0, fmt.Errorf("bench: CPU time of %s: %w", p.name, err)
 		}
 		sum += time.Duration(t.Nano())

@@ -21,7 +21,7 @@ func undisturbed(ctx context.Context, list []*system, s *system) error {
 			var err error
 			wait := await(ctx, p.name+" to let idle processors sleep", other.list, func() bool {
 				var awake bool
-				awake, err = holds(p.cmd.Process.Pid, wakeup.Device)
+				awake, err = holds(p.worker(), wakeup.Device)
 				return !awake || err != nil
 			})
 			if err = errors.Join(wait, err); err != nil {

@@ -27,9 +27,7 @@ func (r *runner) leaveHelper() (stop func()) {
 	if !hasEnv(r.deps.Environ, helperEnv) || !isFile {
 		return func() {}
 	}
-	if _, err := syscall.Setsid(); err != nil {
-		r.log.Warn("the client stays in the session of who mounted, and may end with it", "error", err)
-	}
+	r.leaveSession()
 	trim := func() {
 		if err := trimLog(log, logBytes); err != nil {
 			r.log.Warn("the older part of the log is not kept", "error", err)
@@ -37,6 +35,16 @@ func (r *runner) leaveHelper() (stop func()) {
 	}
 	trim()
 	return every(logPeriod, trim)
+}
+
+// leaveSession is the part of leaveHelper that a worker does too.
+func (r *runner) leaveSession() {
+	if !hasEnv(r.deps.Environ, helperEnv) {
+		return
+	}
+	if _, err := syscall.Setsid(); err != nil {
+		r.log.Warn("the client stays in the session of who mounted, and may end with it", "error", err)
+	}
 }
 
 // trimLog empties a log of more than limit bytes, and keeps the last limit of them in a file of its name with ".1". A line that is

@@ -11,7 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strakefs/strake/internal/takeover"
 	"github.com/strakefs/strake/server/config"
+	"github.com/strakefs/strake/ui/internal/supervisor"
 )
 
 // Exit statuses.
@@ -45,8 +47,13 @@ type Deps struct {
 	// Start starts a node. When ctx ends before it has started, it undoes what it has done and returns ctx's error.
 	Start func(ctx context.Context, cfg config.Config, log *slog.Logger) (Node, error)
 
+	// StartWorker is Start for a client without targets, in a child of this process. If it is nil, Start runs in this process instead.
+	StartWorker func(ctx context.Context, cfg config.Config, log *slog.Logger, w *takeover.Worker) (Worker, error)
 	// Tools are commands beside the root, named lfs, lctl and bench.
 	Tools []*cobra.Command
+
+	// worker is nil unless a supervisor has started this process.
+	worker *worker
 }
 
 // Main runs the command line and returns the process's exit status. It blocks until the command is done. A link named
@@ -67,7 +74,14 @@ func act(deps Deps) int {
 	if len(args) > 0 {
 		name, args = filepath.Base(args[0]), args[1:]
 	}
-	err := run(deps, name, args)
+	if supervisor.IsWorker(args) && deps.StartWorker != nil {
+		return work(deps, args)
+	}
+	return report(deps, name, run(deps, name, args))
+}
+
+// report prints an error, which may be nil, and returns the exit status.
+func report(deps Deps, name string, err error) int {
 	if err == nil {
 		return exitOK
 	}

@@ -32,16 +32,22 @@ func runNode(ctx context.Context, deps Deps, cfg config.Config, src *source) err
 	for i := range cfg.Mounts {
 		cfg.Mounts[i].Hosts = getEnv(deps.Environ, helperEnv)
 	}
-	if err := blockMountPoints(cfg); err != nil {
-		return fmt.Errorf("cannot start: %w", err)
-	}
-	if err := preflight(cfg); err != nil {
-		return fmt.Errorf("cannot start: %w", err)
+	if !deps.worker.succeeds() {
+		if err := blockMountPoints(cfg); err != nil {
+			return fmt.Errorf("cannot start: %w", err)
+		}
+		if err := preflight(cfg); err != nil {
+			return fmt.Errorf("cannot start: %w", err)
+		}
 	}
 	signals := make(chan os.Signal, 4)
-	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
 	src.hangups = make(chan os.Signal, 1) // One that comes during the start waits here.
-	signal.Notify(src.hangups, syscall.SIGHUP)
+	if deps.worker != nil {
+		deps.worker.relaySignals(signals, src.hangups)
+	} else {
+		signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
+		signal.Notify(src.hangups, syscall.SIGHUP)
+	}
 	defer signal.Stop(src.hangups)
 	defer signal.Stop(signals)
 	// A reader of the log that went away must not end a file system.
@@ -76,6 +82,9 @@ type started struct {
 }
 
 func (r *runner) run(ctx context.Context) error {
+	if r.deps.worker.succeeds() {
+		return r.succeed(ctx)
+	}
 	startCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	result := make(chan started, 1)
@@ -97,12 +106,37 @@ func (r *runner) run(ctx context.Context) error {
 	r.held.release()
 	r.log.Info("strake is up", "mounts", len(r.cfg.Mounts), "http", r.cfg.HTTP, "listen", r.cfg.Listen)
 	r.mounts = s.mounts
+	if w := r.deps.worker; w != nil {
+		r.leaveSession()
+		w.up(BuildVersion(r.deps.Version), s.node.(Worker), r.mounts)
+		defer r.feedWatchdog()()
+	} else {
+		defer r.lookAfterMounts()()
+		defer r.notifyReady()()
+	}
+	return r.serve(s.node)
+}
+
+// lookAfterMounts does what falls to the process that was started, once it has mounts. stop ends the trimming of its log.
+func (r *runner) lookAfterMounts() (stop func()) {
 	if err := watchMounts(r.mounts); err != nil {
 		r.log.Warn("if this process is killed, its mounts may hang until umount -f", "error", err)
 	}
-	defer r.leaveHelper()()
-	defer r.notifyReady()()
-	return r.serve(s.node)
+	return r.leaveHelper()
+}
+
+// succeed is run for a worker that takes mounts over. A stop waits until it serves them, and the supervisor bounds that wait.
+func (r *runner) succeed(ctx context.Context) error {
+	r.held.release()
+	defer r.feedWatchdog()()
+	node, err := r.deps.Start(ctx, r.cfg, r.log)
+	if err != nil {
+		return fmt.Errorf("cannot take the mount over: %w", err)
+	}
+	r.log.Info("strake is up", "mounts", len(r.cfg.Mounts), "http", r.cfg.HTTP, "listen", r.cfg.Listen)
+	r.mounts = r.deps.worker.mounts()
+	r.deps.worker.up(BuildVersion(r.deps.Version), node.(Worker), nil)
+	return r.serve(node)
 }
 
 // abandon stops a start that a signal came into.
@@ -134,17 +168,25 @@ func (r *runner) serve(node Node) error {
 	go r.src.follow(node, r.log, done)
 	ended := make(chan error, 1)
 	go func() { ended <- node.Wait() }()
-	select {
-	case sig := <-r.signals:
-		r.log.Info("stopping", "signal", sig.String())
-		if err := r.drain(node, sig); err != nil {
-			return err
+	var sig os.Signal
+	for sig == nil {
+		select {
+		case sig = <-r.signals:
+		case <-r.deps.worker.leaveRequests():
+			var err error
+			if sig, err = r.leave(node.(Worker)); err != nil {
+				return err
+			}
+		case err := <-ended:
+			// A part that failed has stopped the node; Close ends the rest of it in order.
+			return errors.Join(err, r.stop(node, nil))
 		}
-		return r.stop(node, sig)
-	case err := <-ended:
-		// A part that failed has stopped the node; Close ends the rest of it in order.
-		return errors.Join(err, r.stop(node, nil))
 	}
+	r.log.Info("stopping", "signal", sig.String())
+	if err := r.drain(node, sig); err != nil {
+		return err
+	}
+	return r.stop(node, sig)
 }
 
 // stop closes the node within the limits. sig is nil if the node has ended by itself.

@@ -18,10 +18,19 @@ const (
 
 // notifyReady tells whoever started the process that it is up: systemd (Type=notify) and the mount helper listen on the socket that
 // NOTIFY_SOCKET names. It feeds systemd's watchdog until stop is called.
+func (r *runner) notifyReady() (stop func()) {
+	r.tellReady()
+	return r.feedWatchdog()
+}
+
+func (r *runner) tellReady() {
+	r.notify(readyMessage + "\nSTATUS=" + r.cfg.Roles.String() + " of " + r.cfg.FSName)
+}
+
+// feedWatchdog feeds systemd's watchdog until stop is called.
 //
 // The watchdog asks neither disks nor other nodes: a restart brings neither back, and would cost a client what it has not written yet.
-func (r *runner) notifyReady() (stop func()) {
-	r.notify(readyMessage + "\nSTATUS=" + r.cfg.Roles.String() + " of " + r.cfg.FSName)
+func (r *runner) feedWatchdog() (stop func()) {
 	usec, err := strconv.ParseUint(getEnv(r.deps.Environ, watchdogEnv), 10, 48)
 	if pid := getEnv(r.deps.Environ, watchdogPIDEnv); err != nil || usec == 0 || pid != "" && pid != strconv.Itoa(os.Getpid()) {
 		return func() {}
@@ -32,6 +41,10 @@ func (r *runner) notifyReady() (stop func()) {
 func (r *runner) notify(message string) {
 	name := getEnv(r.deps.Environ, notifyEnv)
 	if name == "" {
+		return
+	}
+	if w := r.deps.worker; w != nil { // systemd listens only to the process that it has started.
+		w.link.Notify(message)
 		return
 	}
 	conn, err := net.Dial("unixgram", name)

@@ -22,6 +22,7 @@ type source struct {
 	running config.Settings // those in force
 	level   slog.LevelVar
 	hangups chan os.Signal
+	changed func(config.Settings) // hears of the settings after a reload; it may be nil
 }
 
 // first reads the configuration to start with.
@@ -29,7 +30,12 @@ func (s *source) first() (cfg config.Config, err error) {
 	if s.running, err = gather(s.environ, s.flags); err != nil {
 		return cfg, err
 	}
-	cfg, err = config.New(s.running)
+	return s.use()
+}
+
+// use makes the configuration of the settings in force.
+func (s *source) use() (config.Config, error) {
+	cfg, err := config.New(s.running)
 	s.level.Set(cfg.LogLevel)
 	return cfg, err
 }
@@ -60,6 +66,9 @@ func (s *source) reload(node Node, log *slog.Logger) {
 		return
 	}
 	s.running = r.Settings
+	if s.changed != nil {
+		s.changed(r.Settings)
+	}
 	s.level.Set(r.Config.LogLevel)
 	line := slog.NewRecord(time.Now(), slog.LevelInfo, "configuration reloaded", 0)
 	line.Add("applied", strings.Join(r.Applied, ","), "needs_restart", strings.Join(r.Restart, ","))

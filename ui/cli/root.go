@@ -55,7 +55,7 @@ func newRoot(deps Deps) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return runNode(cmd.Context(), deps, cfg, src)
+			return start(cmd.Context(), deps, cfg, src)
 		},
 	}
 	flags := root.Flags()

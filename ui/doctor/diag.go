@@ -116,7 +116,7 @@ func (b *bundle) addProcess(socket string, p *param.Process, err error) {
 		return
 	}
 	for _, name := range []string{"cmdline", "status", "limits", "io"} {
-		b.add(dir+name, strings.ReplaceAll(b.read(fmt.Sprintf("/proc/%d/%s", p.PID, name)), "\x00", " ")+"\n", nil)
+		b.add(dir+name, strings.ReplaceAll(b.read(fmt.Sprintf("/proc/%d/%s", p.Worker, name)), "\x00", " ")+"\n", nil)
 	}
 	// Before the parameters: of a process that hangs, one of those may not answer.
 	stacks, err := p.Set("process.stacks", "now")

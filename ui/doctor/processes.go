@@ -62,7 +62,7 @@ func (e *exam) checkProcess(p *param.Process) {
 		data = strings.Split(nodes[0].Text, "\n")
 	}
 	e.data = append(e.data, data...)
-	e.limitsOf(who, strconv.Itoa(p.PID), uint64(len(data)))
+	e.limitsOf(who, strconv.Itoa(p.Worker), uint64(len(data)))
 	e.area = "versions"
 	if p.Version != "" && p.Version != e.version {
 		e.say(warn, "Restart it, or mount again, in the order of upgrade.md.", "%s runs %s", who, p.Version)

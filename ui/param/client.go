@@ -2,6 +2,7 @@ package param
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -26,6 +27,8 @@ type Process struct {
 	PID     int
 	FSName  string
 	Version string
+	// Worker is the process that does the work: PID, or a client's child.
+	Worker int
 	// MGS says that it keeps permanent parameters.
 	MGS bool
 	// Mounts are its mount points.
@@ -136,7 +139,7 @@ func (p *Process) greet() error {
 		return status.Errorf(status.Protocol, "it speaks version %d, lctl speaks %d: take both from one build", g.Strake, protocolVersion)
 	}
 	p.Role, p.PID, p.FSName, p.Version, p.MGS, p.Mounts = g.Role, g.PID, g.FSName, g.Version, g.MGS, g.Mounts
-	p.Data, p.Group = g.Data, g.Group
+	p.Data, p.Group, p.Worker = g.Data, g.Group, cmp.Or(g.Worker, g.PID)
 	return nil
 }
 

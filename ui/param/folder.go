@@ -71,17 +71,17 @@ func openFolder(dir string) error {
 const staleAge = time.Minute
 
 // sweep removes sockets that nobody listens on. What it cannot remove stays.
-func sweep(dir string) {
+func sweep(dir string, own int) {
 	names, err := os.ReadDir(dir)
 	if err != nil {
 		return
 	}
 	for _, n := range names {
-		if n.Type()&os.ModeSocket == 0 || !strings.HasSuffix(n.Name(), suffix) {
+		if n.Type()&os.ModeSocket == 0 || filepath.Ext(n.Name()) != suffix && filepath.Ext(n.Name()) != restartSuffix {
 			continue
 		}
 		path := filepath.Join(dir, n.Name())
-		if refuses(path) && (!lives(n.Name()) || olderThan(n, staleAge)) {
+		if refuses(path) && (!lives(n.Name(), own) || olderThan(n, staleAge)) {
 			_ = remove(path)
 		}
 	}
@@ -102,15 +102,15 @@ func refuses(path string) bool {
 	return false
 }
 
-// lives reports whether a process with the number in a socket's name lives, this one aside: what has its number and
+// lives reports whether a process with the number in a socket's name lives, the process own aside: what has its number and
 // refuses is an earlier one's, as in a container, where every process may be number 1.
-func lives(name string) bool {
-	parts := strings.Split(strings.TrimSuffix(name, suffix), "-")
+func lives(name string, own int) bool {
+	parts := strings.Split(strings.TrimSuffix(name, filepath.Ext(name)), "-")
 	if len(parts) < 2 {
 		return false
 	}
 	pid, err := strconv.Atoi(parts[1])
-	return err == nil && pid != os.Getpid() && !errors.Is(syscall.Kill(pid, 0), syscall.ESRCH)
+	return err == nil && pid != own && !errors.Is(syscall.Kill(pid, 0), syscall.ESRCH)
 }
 
 // labelOf is the symbolic link beside a socket whose text is the name of its process's file system.
@@ -140,12 +140,12 @@ func Foreign(path, fsname string) bool {
 // socketsMax bounds the servers of one process and role.
 const socketsMax = 100
 
-// listen makes the socket <name>.sock in dir, or <name>-2.sock and so on if that is another server's.
-func listen(dir, name, fsname string) (*net.UnixListener, string, error) {
+// listen makes the socket <name><suffix> in dir for the process pid, or <name>-2<suffix> and so on if that is another server's.
+func listen(dir, name, suffix string, pid int) (*net.UnixListener, string, error) {
 	if err := openFolder(dir); err != nil {
 		return nil, "", err
 	}
-	sweep(dir)
+	sweep(dir, pid)
 	for n := 1; n <= socketsMax; n++ {
 		path := filepath.Join(dir, name+suffix)
 		if n > 1 {
@@ -163,7 +163,6 @@ func listen(dir, name, fsname string) (*net.UnixListener, string, error) {
 		if err := os.Chmod(path, socketMode); err != nil {
 			return nil, "", errors.Join(err, l.Close(), os.Remove(path))
 		}
-		label(path, fsname)
 		return l, path, nil
 	}
 	return nil, "", fmt.Errorf("%s: %d sockets of this name are there", dir, socketsMax)
@@ -171,7 +170,9 @@ func listen(dir, name, fsname string) (*net.UnixListener, string, error) {
 
 // Sockets returns the parameter sockets in the folders, by path within each; folders that are absent or not to be trusted
 // hold none.
-func Sockets(folders []string) []string {
+func Sockets(folders []string) []string { return socketsOf(folders, suffix) }
+
+func socketsOf(folders []string, suffix string) []string {
 	var out []string
 	for _, dir := range folders {
 		if trusted(dir) != nil {

@@ -17,9 +17,11 @@ const (
 
 // greeting is the server's first line.
 type greeting struct {
-	Strake  int    `json:"strake"`
-	Role    string `json:"role"`
-	PID     int    `json:"pid"`
+	Strake int    `json:"strake"`
+	Role   string `json:"role"`
+	PID    int    `json:"pid"`
+	// Worker is the process that does the work, where that is another one than the started one, PID.
+	Worker  int    `json:"worker,omitempty"`
 	FSName  string `json:"fsname"`
 	Version string `json:"version"`
 	MGS     bool   `json:"mgs"`

@@ -1,6 +1,7 @@
 package param
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ type Options struct {
 	Role    string
 	FSName  string
 	Version string
+	// PID is the process that was started, which is a worker's supervisor; 0 is this one.
+	PID int
 	// Permanent keeps a permanent value at the MGS that this process hosts, or removes it when value is empty; nil in a
 	// process that hosts none. It may wait for the disk.
 	Permanent func(ctx context.Context, name, value string) error
@@ -71,14 +74,16 @@ func Listen(o Options) (*Server, error) {
 	if o.Folders == nil {
 		o.Folders = Folders()
 	}
-	name := fmt.Sprintf("%s-%d", strings.ReplaceAll(o.Role, ",", "+"), os.Getpid())
+	o.PID = cmp.Or(o.PID, os.Getpid())
+	name := fmt.Sprintf("%s-%d", strings.ReplaceAll(o.Role, ",", "+"), o.PID)
 	var errs []error
 	for i, dir := range o.Folders {
-		l, path, err := listen(dir, name, o.FSName)
+		l, path, err := listen(dir, name, suffix, o.PID)
 		if err != nil {
 			errs = append(errs, err)
 			continue
 		}
+		label(path, o.FSName)
 		if i > 0 {
 			o.Log.Warn("parameter socket is not where it should be", "socket", path, "wanted", o.Folders[0], "err", errors.Join(errs...))
 		}

@@ -68,8 +68,11 @@ func (t *talk) run() {
 	}
 	t.trail = audit.Trail{Registry: t.s.o.Registry, By: audit.LocalUser(peer.Uid, peer.Pid)}
 	hello := greeting{
-		Strake: protocolVersion, Role: t.s.o.Role, PID: os.Getpid(), FSName: t.s.o.FSName, Version: t.s.o.Version,
+		Strake: protocolVersion, Role: t.s.o.Role, PID: t.s.o.PID, FSName: t.s.o.FSName, Version: t.s.o.Version,
 		MGS: t.s.o.Permanent != nil, Mounts: t.s.o.Mounts, Data: t.s.o.Data,
+	}
+	if hello.PID != os.Getpid() {
+		hello.Worker = os.Getpid()
 	}
 	if t.s.o.Group != nil {
 		hello.Group = t.s.o.Group.Status()

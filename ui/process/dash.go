@@ -19,9 +19,8 @@ import (
 	"github.com/strakefs/strake/ui/metrics"
 )
 
-// startDash opens the dashboard's port and serves, before there is anything to show. A process without a port reports to the others all the
-// same, and answers them.
-func (p *Process) startDash() error {
+// makeDash sets the dashboard up, and opens nothing.
+func (p *Process) makeDash() error {
 	l := newLink(p)
 	v := &viewer{p: p, link: l, started: time.Now(), since: make(map[string]state)}
 	o := dash.Options{
@@ -47,10 +46,16 @@ func (p *Process) startDash() error {
 		return err
 	}
 	p.dash = d // before it starts: questions may come
-	if err := d.Start(); err != nil {
+	return nil
+}
+
+// startDash opens the dashboard's port and serves, before there is anything to show. A process without a port reports to the others all the
+// same, and answers them.
+func (p *Process) startDash() error {
+	if err := p.dash.Start(); err != nil {
 		return err
 	}
-	if url := d.URL(); url != "" {
+	if url := p.dash.URL(); url != "" {
 		p.log.Info("dashboard", "address", url)
 	}
 	return nil

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"path/filepath"
 	"runtime/pprof"
+	"strconv"
 	"strings"
 	"time"
 
@@ -19,7 +21,7 @@ import (
 // unseen by lctl.
 func (p *Process) startParam() {
 	o := param.Options{
-		Registry: p.stats, Role: p.cfg.Roles.String(), FSName: p.cfg.FSName, Version: p.version, Log: p.log,
+		Registry: p.stats, Role: p.cfg.Roles.String(), FSName: p.cfg.FSName, Version: p.version, PID: p.worker.PID, Log: p.log,
 	}
 	if p.cfg.HostMGS {
 		o.Permanent, o.Pool, o.Tunnel = p.setPermanent, p.changePool, p.tunnel
@@ -31,9 +33,15 @@ func (p *Process) startParam() {
 	if p.cfg.Base != "" {
 		o.Data = append(o.Data, kernelPath(p.cfg.Base))
 	}
-	for _, m := range p.cfg.Mounts {
-		o.Mounts = append(o.Mounts, kernelPath(m.Dir))
+	for i, m := range p.cfg.Mounts {
+		if i < len(p.worker.Kept) { // A process must not walk into its own mount.
+			o.Mounts = append(o.Mounts, p.worker.Kept[i].Place)
+		} else {
+			o.Mounts = append(o.Mounts, kernelPath(m.Dir))
+		}
 	}
+	p.stats.Text("process.worker_pid", "The process that does the work: for a client without servers, a child of the one that was started.",
+		func() string { return strconv.Itoa(os.Getpid()) })
 	p.stats.Text("version", "The version of strake that this process runs.", func() string { return p.version })
 	data := p.dataFolders() // Now, since a disk may hang later.
 	p.stats.Text("process.data", "The data folders of this process, one a line.", func() string { return data })

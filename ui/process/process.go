@@ -22,6 +22,7 @@ import (
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/internal/mountpoint"
+	"github.com/strakefs/strake/internal/takeover"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/dash"
@@ -37,6 +38,7 @@ type Process struct {
 	log     *slog.Logger
 	version string
 	started time.Time
+	worker  *takeover.Worker // zero without a supervisor
 	stats   *stats.Registry
 	sampler *metrics.Sampler
 	dash    *dash.Server
@@ -61,12 +63,19 @@ const closeLimit = 5 * time.Second
 
 // Start starts what cfg asks for and returns when it can be used. An error leaves nothing running.
 func Start(ctx context.Context, cfg config.Config, version string, log *slog.Logger) (*Process, error) {
-	p := &Process{
+	return newProcess(cfg, version, log).startOrStop(ctx)
+}
+
+func newProcess(cfg config.Config, version string, log *slog.Logger) *Process {
+	return &Process{
 		cfg: cfg, log: log, version: version, started: time.Now(), stats: stats.NewRegistry(), gone: make(chan struct{}),
-		hasNode: make(chan struct{}),
+		hasNode: make(chan struct{}), worker: new(takeover.Worker),
 	}
+}
+
+func (p *Process) startOrStop(ctx context.Context) (*Process, error) {
 	found := map[string]mountpoint.Guard{} // A start that fails leaves each mount point as it was.
-	for _, m := range cfg.Mounts {
+	for _, m := range p.cfg.Mounts {
 		if mountpoint.Blocked(m.Dir) {
 			found[m.Dir] = mountpoint.GuardAlways
 		}
@@ -75,17 +84,17 @@ func Start(ctx context.Context, cfg config.Config, version string, log *slog.Log
 		bye, cancel := context.WithTimeout(context.Background(), closeLimit)
 		defer cancel()
 		if bad := p.stop(bye, func(dir string) mountpoint.Guard { return found[dir] }); bad != nil {
-			log.Debug("stopping what had started", "err", bad)
+			p.log.Debug("stopping what had started", "err", bad)
 		}
 		return nil, err
 	}
 	return p, nil
 }
 
-func (p *Process) start(ctx context.Context) error {
+// registerProcess enters the parameters of the process as a whole, and returns its fail points, which may be nil.
+func (p *Process) registerProcess() (fails *failpoint.Set) {
 	metrics.RegisterProcess(p.stats, p.started)
 	metrics.RegisterCollect(p.stats)
-	var fails *failpoint.Set
 	if p.cfg.FaultInjection {
 		fails = failpoint.New()
 		p.stats.SwitchCollecting()
@@ -94,22 +103,45 @@ func (p *Process) start(ctx context.Context) error {
 	}
 	failpoint.Register(p.stats, fails)
 	p.stats.Text("events", "What happened lately, oldest first.", p.stats.EventsText)
+	return fails
+}
+
+func (p *Process) start(ctx context.Context) error {
+	fails := p.registerProcess()
 	for _, m := range p.cfg.Mounts { // A start that cannot mount must neither format a target nor spend a token.
 		if err := fusefs.CheckPermission(m.Dir); err != nil {
 			return err
 		}
 	}
 	// The dashboard first: a port in use must change nothing on disk.
+	if err := p.makeDash(); err != nil {
+		return err
+	}
 	if err := p.startDash(); err != nil {
 		return err
 	}
 	p.startParam()
+	node, err := p.startNode(ctx, fails)
+	if err != nil {
+		return err
+	}
+	if err := p.startSampler(); err != nil {
+		return err
+	}
+	if err := p.startMounts(ctx, node); err != nil {
+		return err
+	}
+	p.finishStart(node)
+	return nil
+}
+
+func (p *Process) startNode(ctx context.Context, fails *failpoint.Set) (*server.Node, error) {
 	node, err := server.Start(ctx, server.Options{
 		Config: p.cfg, Log: p.log, Stats: p.stats, FailPoints: fails, Answer: p.answer, StateDir: disks.StateDir(),
 		AdminJobs: &p.adminJobs, Verdict: p.dash.Verdicts().Public,
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	p.node.Store(node)
 	close(p.hasNode)
@@ -121,12 +153,11 @@ func (p *Process) start(ctx context.Context) error {
 		p.registerRedundancy(node)
 		p.startManager(node)
 	}
-	if err := p.startSampler(); err != nil {
-		return err
-	}
-	if err := p.startMounts(ctx, node); err != nil {
-		return err
-	}
+	return node, nil
+}
+
+// finishStart follows the start of the mounts.
+func (p *Process) finishStart(node *server.Node) {
 	p.registerMGS()
 	if dirs := node.SoundDirs(); len(dirs) > 0 {
 		p.dash.SetDir(dirs[0])
@@ -134,7 +165,6 @@ func (p *Process) start(ctx context.Context) error {
 	p.dash.Ready()
 	p.wakeup = wakeup.Start(wakeup.Options{On: p.cfg.WakeupLatency, SpinOnly: p.cfg.SpinOnly, Count: p.requests,
 		Spinners: rpc.SpinnersOf(node.Network()), Log: p.log, Stats: p.stats})
-	return nil
 }
 
 // requests is how many requests this process has answered, of the kernel and of clients.
@@ -150,27 +180,45 @@ func (p *Process) startMounts(ctx context.Context, node *server.Node) error {
 	if len(p.cfg.Mounts) == 0 {
 		return nil
 	}
+	for _, o := range p.allMountOptions(node) {
+		m, err := fs.New(ctx, o)
+		if err != nil {
+			return err
+		}
+		p.addMount(m)
+		p.log.Info("mounted", "dir", m.Dir())
+	}
+	p.watchMounts()
+	return nil
+}
+
+// allMountOptions are in the order of the configuration, and share the process's caches.
+func (p *Process) allMountOptions(node *server.Node) (all []fs.Options) {
 	cache := newCache(memoryBytes())
 	budget, jobs := client.NewBudget(memoryBytes()), &fusefs.Jobs{}
 	jobs.Register(p.stats)
 	for i := range p.cfg.Mounts {
 		o := p.mountOptions(node, cache, i)
 		o.Budget, o.Jobs = budget, jobs
-		m, err := fs.New(ctx, o)
-		if err != nil {
-			return err
-		}
-		p.mounts = append(p.mounts, m)
-		p.first.CompareAndSwap(nil, m)
-		p.log.Info("mounted", "dir", m.Dir())
+		o.PID, o.Kernel.Keep = p.worker.PID, p.worker.PID != 0
+		all = append(all, o)
 	}
+	return all
+}
+
+func (p *Process) addMount(m *fs.Mount) {
+	p.mounts = append(p.mounts, m)
+	p.first.CompareAndSwap(nil, m)
+}
+
+// watchMounts closes gone when no mount is left.
+func (p *Process) watchMounts() {
 	go func() {
 		for _, m := range p.mounts {
 			m.Wait()
 		}
 		close(p.gone)
 	}()
-	return nil
 }
 
 // saveDir is where a pure client keeps the configuration.

@@ -153,7 +153,7 @@ func (in *instance) unit() file {
 		text = assets.System("mounting.service")
 	}
 	if in.binary != packaged {
-		text = strings.Replace(text, packaged, `"`+in.binary+`"`, 1)
+		text = strings.ReplaceAll(text, packaged, `"`+in.binary+`"`)
 	}
 	return file{filepath.Join(unitDir, unitOf(in.name)), text}
 }

@@ -85,6 +85,11 @@ func (o *Open) outdateLocked() {
 	}
 }
 
+// SharedOpen is an open that so many users share, and that gets no further ones.
+func SharedOpen(handle uint64, users int32) *Open {
+	return &Open{inode: new(inode), handle: handle, users: users}
+}
+
 // Leave ends one use. It returns the handle if the caller has to close it, and otherwise 0.
 func (o *Open) Leave() (handle uint64) {
 	o.inode.mu.Lock()

@@ -12,6 +12,7 @@ import (
 	"github.com/puzpuzpuz/xsync/v4"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/stats"
 	"golang.org/x/sys/unix"
@@ -33,8 +34,8 @@ func pageSize() uint64 { return uint64(os.Getpagesize()) }
 
 // Opcodes of FUSE requests (include/uapi/linux/fuse.h).
 const (
-	opLookup, opGetattr, opOpen, opRead, opWrite, opRelease     = 1, 3, 14, 15, 16, 18
-	opGetxattr, opRemovexattr, opFlush, opOpendir, opReleasedir = 22, 24, 25, 27, 29
+	opLookup, opGetattr, opSetattr, opOpen, opRead, opWrite, opRelease = 1, 3, 4, 14, 15, 16, 18
+	opGetxattr, opRemovexattr, opFlush, opOpendir, opReleasedir        = 22, 24, 25, 27, 29
 )
 
 // Client is what the package needs of the file system. Its methods are those of client.Client.
@@ -76,7 +77,9 @@ type Options struct {
 	Conn *Conn
 	// Proc may be nil, and stays the caller's.
 	Proc *procfs.FS
-	Log  *slog.Logger
+	// Ledger has the nodes that the kernel has already, and gets the changes. It may be nil.
+	Ledger *ledger.Ledger
+	Log    *slog.Logger
 	// Stats gets StatsPrefix+"fallback_stats" and StatsPrefix+"kernel_features"; it may be nil.
 	Stats       *stats.Registry
 	StatsPrefix string
@@ -152,6 +155,9 @@ func New(o Options) *Cache {
 		},
 	}}
 	c.Inodes = newInodes()
+	if o.Ledger != nil {
+		c.Inodes.load(o.Ledger)
+	}
 	c.Names = Names{mount: m, sizes: s, inodes: c.Inodes, drops: make(chan struct{}, notificationsMax),
 		followers: make(chan struct{}, followersMax), lookupFollowers: make(chan struct{}, followersMax)}
 	return c

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 )
 
 // ownerSettles is how long after the kernel was told of another client's chown a request may still arrive that it has checked before.
@@ -20,7 +21,7 @@ const ownerSettles = time.Second
 // request names that owner, and the MDT accepts the kernel's check only if the owner is still the inode's.
 type Inodes struct {
 	start  time.Time
-	shards [64]inodeShard
+	shards [ledger.Shards]inodeShard
 	// directories gains and loses a node under the mutex of the node's shard, so that a FORGET cannot remove what a later reply has added.
 	directories directoryTable
 	// named has the nodes that names led to last, by hash. A collision names the wrong inode, which makes the kernel look the name up again.
@@ -31,6 +32,8 @@ type Inodes struct {
 type inodeShard struct {
 	mu    sync.Mutex
 	nodes map[uint64]inode // guarded by mu
+	// ledger has a record of each entry. guarded by mu
+	ledger *ledger.Table[ledger.Node]
 }
 
 // inode is what the kernel was told of a node.
@@ -42,6 +45,8 @@ type inode struct {
 	changed time.Duration
 	// thread is the last thread that was told the owner: it checks its next call with the new owner.
 	thread uint32
+	slot   ledger.Slot
+	names  nameHistory
 	// file says that the node is a regular file, and dir that it is in Inodes.directories.
 	file, dir bool
 }
@@ -51,6 +56,7 @@ func newInodes() *Inodes {
 	t.directories.init()
 	for i := range t.shards {
 		t.shards[i].nodes = map[uint64]inode{}
+		t.shards[i].ledger = new(ledger.Table[ledger.Node])
 	}
 	return t
 }
@@ -90,8 +96,12 @@ func (t *Inodes) lookedUp(node uint64, a *attr.Attr, at dirName, thread uint32) 
 	if a.IsDir() {
 		e.dir = true
 		t.directories.add(node, at)
+	} else if at.name != "." && at.name != "" {
+		e.names.add(at, a.Nlink, e.lookups == 1)
 	}
-	s.nodes[node] = e
+	if record := s.storeLocked(node, e); record != nil && e.dir {
+		record.Revivals = uint16(t.directories.generation(node) - Generation)
+	}
 	t.slot(at).Store(node)
 }
 
@@ -99,7 +109,7 @@ func (t *Inodes) lookedUp(node uint64, a *attr.Attr, at dirName, thread uint32) 
 func (t *Inodes) Told(h *fuse.InHeader, a *attr.Attr) {
 	s := t.lock(h.NodeId)
 	defer s.mu.Unlock()
-	s.nodes[h.NodeId] = t.toldLocked(s, h.NodeId, a, h.Pid)
+	s.storeLocked(h.NodeId, t.toldLocked(s, h.NodeId, a, h.Pid))
 }
 
 // toldLocked returns what a node's entry becomes when a thread is told the attributes a.
@@ -122,7 +132,7 @@ func (t *Inodes) Set(node uint64, a *attr.Attr) {
 	e := s.nodes[node]
 	e.owner = attr.OwnedBy(a.UID, a.GID)
 	e.changed = 0
-	s.nodes[node] = e
+	s.storeLocked(node, e)
 }
 
 // Forget records a FORGET, which gives back so many replies with the node.
@@ -132,10 +142,11 @@ func (t *Inodes) Forget(node, lookups uint64) {
 	e := s.nodes[node]
 	if e.lookups > lookups {
 		e.lookups -= lookups
-		s.nodes[node] = e
+		s.storeLocked(node, e)
 		return
 	}
 	delete(s.nodes, node)
+	s.ledger.Free(e.slot)
 	if e.dir {
 		t.directories.forget(node)
 	}

@@ -37,6 +37,11 @@ if [[ ! -e /second ]]; then
 	runuser -u strake -- test -w /dev/cpu_dma_latency
 	lctl backup strake-MDT0000 /var/backups/strake/mdt
 	lctl backup strake-MDT0000 "/srv/back up/mdt"
+	exec 7>/mnt/unit/open
+	systemctl reload strake@client
+	echo "after the reload" >&7
+	exec 7>&-
+	says 0 "client is restarted" journalctl -u strake@client
 	kill -STOP "$(of oss MainPID)" # for the watchdog, which takes a minute
 	systemd-analyze security --threshold=20 strake@mds | grep -E '^-|Overall'
 	systemd-analyze security --threshold=60 strake@client | grep Overall

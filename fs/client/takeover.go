@@ -1,0 +1,296 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/metacache"
+	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/takeover"
+)
+
+// This file passes open files and directories from one process to the next: see package takeover.
+
+// takeoverWorkers bounds the files that are worked on at once.
+const takeoverWorkers = 16
+
+// Takeover is a Client as the predecessor or the successor of another.
+type Takeover struct{ Client *Client }
+
+// Opens has open files and directories by the kernel's numbers of them.
+type Opens struct {
+	Files map[uint64]*Handle
+	Dirs  map[uint64]*Dir
+}
+
+// Flush has the kernel drop the pages that no lock's recall is sure to drop, and brings all that was written to the servers' disks.
+// A loss is left for the applications to hear of.
+func (t Takeover) Flush(ctx context.Context) error {
+	c := t.Client
+	var drops errgroup.Group
+	drops.SetLimit(takeoverWorkers)
+	for _, file := range c.inodes.files() {
+		if file.Mappable() || file.Mirrored() || file.HasLoosePages() {
+			drops.Go(func() error {
+				file.DropPages(ctx)
+				return ctx.Err()
+			})
+		}
+	}
+	err := errors.Join(drops.Wait(), c.awaitPostponed(ctx), c.retire.drain(ctx))
+	if err != nil {
+		return err
+	}
+	return syncer{c}.commitAll(ctx)
+}
+
+// Export describes the opens, and leaves out those that an eviction has made useless. Precondition: the client is settled, and is not used again.
+func (t Takeover) Export(opens Opens) takeover.Opens {
+	c := t.Client
+	losses := syncer{c}.losses()
+	state := takeover.Opens{Dirs: map[uint64]takeover.Dir{}, SyncFails: c.syncedLosses.Load() < losses, SyncfsFails: c.syncfsLosses.Load() < losses}
+	index := map[*inode]int{}
+	for fh, h := range opens.Files {
+		if h.standing() != nil {
+			continue
+		}
+		if _, known := index[h.in]; !known {
+			index[h.in] = len(state.Files)
+			state.Files = append(state.Files, h.in.export())
+		}
+		state.Files[index[h.in]].Handles[fh] = h.export()
+	}
+	for fh, d := range opens.Dirs {
+		state.Dirs[fh] = d.export()
+	}
+	return state
+}
+
+func (in *inode) export() takeover.File {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	f := takeover.File{
+		FID: in.fid, Handles: map[uint64]takeover.Handle{}, Writer: in.writer, Mappable: in.mappable, Paged: in.paged, Followed: in.followed.Load(),
+		Gone: in.gone, Unnamed: in.unnamed, Lost: in.lost, Ticket: in.ticket, SetattrGen: in.gen, Flocks: in.flocks.export(),
+		HasMtime: in.hasMtime, HasAtime: in.hasAtime, Mtime: in.mtime, Atime: in.atime, ReportedAtime: in.reportedAtime,
+		Failure: takeover.FailureOf(in.file.LastFailure().Err), Untaken: in.file.TakeError() != nil,
+	}
+	f.Job, f.UID, f.GID = in.file.Job()
+	return f
+}
+
+func (h *Handle) export() takeover.Handle {
+	h.in.mu.Lock()
+	defer h.in.mu.Unlock()
+	failures := h.in.file.LastFailure().Number
+	return takeover.Handle{
+		ID: h.id, Append: h.append, Direct: h.direct, Write: h.write, Sync: h.sync, Squashed: h.squashed,
+		Joined: h.joined, Bypasses: h.bypasses, Forced: h.forced, Caches: h.caches, ReadsPages: h.readsPages,
+		Thread: h.thread, UID: h.user - 1, Job: h.job, Atime: uint8(h.atime), Flocks: h.flocks.export(),
+		CloseFails: h.told.Load() < failures, FsyncFails: h.synced.Load() < failures,
+	}
+}
+
+func (owners flockOwners) export() (list []takeover.FlockOwner) {
+	for o := range owners {
+		list = append(list, takeover.FlockOwner{Owner: o.owner, Class: o.class})
+	}
+	return list
+}
+
+func inheritFlockOwners(list []takeover.FlockOwner) flockOwners {
+	if len(list) == 0 {
+		return nil
+	}
+	owners := flockOwners{}
+	for _, o := range list {
+		owners[flockOwner{o.Owner, o.Class}] = struct{}{}
+	}
+	return owners
+}
+
+func (d *Dir) export() takeover.Dir {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	state := takeover.Dir{
+		ID: d.handle, Opened: d.opened, Cred: d.who.Cred, Thread: d.who.PID, Job: d.who.Job, Atime: uint8(d.atime), Accessed: d.accessed.Load(),
+		Listed: true, Wide: d.wide, Last: d.positions.last,
+	}
+	d.width.Do(func() { state.Listed = false })
+	state.Positions = map[uint64]takeover.Position{state.Last: {Cookie: d.positions.at.cookie, Count: d.positions.at.count}}
+	for position, at := range d.positions.inside {
+		state.Positions[position] = takeover.Position{Cookie: at.cookie, Count: at.count}
+	}
+	return state
+}
+
+// Inherit enters a predecessor's opens, so that a recovery of the MDT finds its writers. It sends no request: Attach must follow the connect.
+func (t Takeover) Inherit(state takeover.Opens) Opens {
+	c := t.Client
+	opens := Opens{Files: map[uint64]*Handle{}, Dirs: map[uint64]*Dir{}}
+	for i := range state.Files {
+		maps.Copy(opens.Files, t.inheritFile(&state.Files[i]))
+	}
+	for fh, d := range state.Dirs {
+		opens.Dirs[fh] = t.inheritDir(&d)
+	}
+	if state.SyncFails {
+		c.syncedLosses.Store(-1)
+	}
+	if state.SyncfsFails {
+		c.syncfsLosses.Store(-1)
+	}
+	return opens
+}
+
+func (t Takeover) inheritFile(f *takeover.File) map[uint64]*Handle {
+	users := map[uint64]int32{}
+	for _, h := range f.Handles {
+		users[h.ID]++
+	}
+	handles, shared := map[uint64]*Handle{}, map[uint64]*metacache.Open{}
+	var in *inode
+	for fh, h := range f.Handles {
+		in = t.Client.get(f.FID)
+		if users[h.ID] > 1 && shared[h.ID] == nil {
+			shared[h.ID] = metacache.SharedOpen(h.ID, users[h.ID])
+		}
+		handles[fh] = in.inheritHandle(&h)
+		handles[fh].shared = shared[h.ID]
+	}
+	in.followed.Store(f.Followed)
+	in.filled.Store(true)
+	in.resized.Store(true)
+	in.refills.ExpectSilentDrops() // The predecessor has dropped the pages of held WRITEs, and its last drops may still be under way.
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.handles, in.flocks = len(handles), inheritFlockOwners(f.Flocks)
+	in.writer, in.ticket, in.gen, in.mappable, in.paged = f.Writer, f.Ticket, f.SetattrGen, f.Mappable, f.Paged
+	in.gone, in.unnamed, in.lost = f.Gone, f.Unnamed, f.Lost
+	in.hasMtime, in.mtime, in.hasAtime, in.atime, in.reportedAtime = f.HasMtime, f.Mtime, f.HasAtime, f.Atime, f.ReportedAtime
+	return handles
+}
+
+// inheritHandle takes over a reference to the inode.
+func (in *inode) inheritHandle(state *takeover.Handle) *Handle {
+	h := &Handle{
+		c: in.c, in: in, id: state.ID, append: state.Append, direct: state.Direct, write: state.Write, sync: state.Sync, squashed: state.Squashed,
+		bypasses: state.Bypasses, forced: state.Forced, caches: state.Caches, readsPages: state.ReadsPages,
+		thread: state.Thread, atime: Atime(state.Atime), flocks: inheritFlockOwners(state.Flocks), epoch: in.mdt.Epoch(),
+	}
+	h.setOpener(state.UID, state.Job)
+	if state.Joined {
+		h.Join()
+	}
+	if state.ReadsPages {
+		in.pagedReaders.Add(1)
+	}
+	return h
+}
+
+func (t Takeover) inheritDir(state *takeover.Dir) *Dir {
+	d := &Dir{
+		c: t.Client, f: state.Opened.FID, who: mdc.Caller{Cred: state.Cred, PID: state.Thread, Job: state.Job}, handle: state.ID,
+		opened: state.Opened, atime: Atime(state.Atime), sizes: new(listing),
+	}
+	d.accessed.Store(state.Accessed)
+	if state.Listed {
+		d.Wide(func() bool { return state.Wide })
+	}
+	for position, at := range state.Positions {
+		d.positions.note(position, place{at.Cookie, at.Count})
+	}
+	last := state.Positions[state.Last]
+	d.positions.note(state.Last, place{last.Cookie, last.Count})
+	return d
+}
+
+// sizeWait is how long Attach waits for the OSTs to tell the size of one file. A file without one works like one that other clients write.
+const sizeWait = 2 * time.Second
+
+// Attach fetches the layouts and sizes of the inherited files. It removes the handles of those that the MDT has lost from opens, and returns them
+// for the caller to release. The error is ctx's. Precondition: the client has no Kernel yet, which has nothing to drop and is not served.
+func (t Takeover) Attach(ctx context.Context, state takeover.Opens, opens Opens) (lost []*Handle, err error) {
+	var files errgroup.Group
+	var ostAway atomic.Bool
+	files.SetLimit(takeoverWorkers)
+	for i := range state.Files {
+		files.Go(func() error {
+			t.attachFile(ctx, &state.Files[i], opens, &ostAway)
+			return ctx.Err()
+		})
+	}
+	if err := files.Wait(); err != nil {
+		return nil, err
+	}
+	for fh, h := range opens.Files {
+		if h.in.data() == nil {
+			lost = append(lost, h)
+			delete(opens.Files, fh)
+		}
+	}
+	return lost, nil
+}
+
+func (t Takeover) attachFile(ctx context.Context, f *takeover.File, opens Opens, ostAway *atomic.Bool) {
+	c := t.Client
+	in := c.get(f.FID)
+	defer c.put(in)
+	e := c.entry()
+	defer c.putEntry(e)
+	err := t.fetch(ctx, f.FID, e)
+	if err == nil {
+		sizing, cancel := context.WithTimeout(ctx, sizeWait)
+		defer cancel()
+		if ostAway.Load() {
+			cancel()
+		}
+		err = in.attach(sizing, e)
+		ostAway.CompareAndSwap(false, sizing.Err() != nil)
+	}
+	file := in.data()
+	if file == nil {
+		c.log.Error("a file that was open is lost", "fid", f.FID, "err", err)
+		return
+	}
+	file.SetMappable(f.Mappable)
+	file.SetJob(f.Job)
+	file.SetUser(f.UID)
+	file.SetGroup(f.GID)
+	if failure := f.Failure.Err(); failure != nil {
+		file.WriteFailed(failure)
+	}
+	if !f.Untaken {
+		_ = file.TakeError()
+	}
+	for fh, h := range f.Handles {
+		if !h.CloseFails {
+			opens.Files[fh].told.Store(file.LastFailure().Number)
+		}
+		if !h.FsyncFails {
+			opens.Files[fh].synced.Store(file.LastFailure().Number)
+		}
+	}
+}
+
+// fetch gets a file's attributes and layout with their locks. The mount's timeout does not end its wait.
+func (t Takeover) fetch(ctx context.Context, f fid.FID, e *mdc.Entry) error {
+	c := t.Client
+	for {
+		request := c.meta.Begin(f, e)
+		err := c.mdts.Of(f).MDC.Getattr(ctx, new(mdc.Caller), f, e)
+		if err == nil {
+			c.meta.Keep(&request, e, metacache.Entry{})
+		}
+		if status.Of(err) != status.TimedOut || ctx.Err() != nil {
+			return err
+		}
+	}
+}

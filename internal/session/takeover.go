@@ -1,0 +1,170 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/lockcache"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/internal/takeover"
+)
+
+// This file passes a session from one process to the next: see package takeover.
+
+// Reach reports whether a session with these options would get its configuration from the MGS, within Options.Timeout.
+func Reach(ctx context.Context, o Options) error {
+	o.SavePath, o.Stats = "", nil
+	s := &Session{o: o, dialer: newDialer(&o)}
+	defer s.Abandon(ctx)
+	_, err := s.fetchConfig(ctx)
+	return err
+}
+
+// Away fails if the MDT, or an OST that the session is connected to, does not answer.
+func (s *Session) Away() error {
+	var names []string
+	s.osts.mu.Lock()
+	for _, o := range s.osts.byIndex {
+		if !o.imp.Idle() && o.imp.State() != rpc.StateFull {
+			names = append(names, o.name)
+		}
+	}
+	s.osts.mu.Unlock()
+	if s.mdt.imp.State() != rpc.StateFull {
+		names = append(names, s.mdt.name)
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return fmt.Errorf("no connection to %s", strings.Join(names, ", "))
+}
+
+func (s *Session) lockCaches() []*lockcache.Cache {
+	caches := []*lockcache.Cache{s.mdt.locks}
+	for _, o := range s.osts.data.All() {
+		caches = append(caches, o.Locks())
+	}
+	return caches
+}
+
+// manyLocks is the number of unused locks from which giving them back would be felt as a pause.
+const manyLocks = 1000
+
+// Lighten does what it can of Settle while applications go on, within ctx.
+func (s *Session) Lighten(ctx context.Context) {
+	_ = s.writeBack.ReleaseAll(ctx) // Settle reports what fails.
+	for _, locks := range s.lockCaches() {
+		if locks.UnusedCount() >= manyLocks {
+			_, _ = locks.Clear(ctx)
+		}
+	}
+}
+
+// Settle brings all that was written to the servers' disks, and gives every lock back but those of applications, within ctx. The kernel caches
+// nothing afterwards. Precondition: only the kernel's write-back of mapped pages and its releases are served meanwhile.
+func (s *Session) Settle(ctx context.Context) error {
+	if err := s.writeBack.ReleaseAll(ctx); err != nil {
+		return fmt.Errorf("deferred changes are not sent: %w", err)
+	}
+	for settled := false; !settled; settled = s.holdsNothing() {
+		if err := (client.Takeover{Client: s.client}).Flush(ctx); err != nil {
+			return fmt.Errorf("data is not written back: %w", err)
+		}
+		var returns errgroup.Group
+		for _, locks := range s.lockCaches() {
+			returns.Go(func() error { return returnLocks(ctx, locks) })
+		}
+		if err := errors.Join(returns.Wait(), s.mdt.mdc.DrainReports(ctx), ctx.Err()); err != nil {
+			return fmt.Errorf("locks are not given back: %w", err)
+		}
+	}
+	return nil
+}
+
+// Times of returnLocks.
+const (
+	// cancelWait bounds one wait for a target to acknowledge cancels. One that is away has no need to: it recalls the lock, and hears that it is gone.
+	cancelWait = 100 * time.Millisecond
+	// pinnedWait is the pause before a lock is tried again that is in use.
+	pinnedWait = time.Millisecond
+)
+
+// returnLocks returns when nothing lies under any lock of a cache. The error is ctx's.
+func returnLocks(ctx context.Context, locks *lockcache.Cache) error {
+	for try := 0; len(locks.Held(nil)) > 0 && ctx.Err() == nil; try++ {
+		if try > 0 {
+			time.Sleep(pinnedWait)
+		}
+		limited, cancel := context.WithTimeout(ctx, cancelWait)
+		_, _ = locks.Clear(limited)
+		cancel()
+	}
+	return ctx.Err()
+}
+
+// holdsNothing reports whether the session is still settled. At the MDT the cancels must have arrived, since they carry the closes of cached opens.
+func (s *Session) holdsNothing() bool {
+	held := slices.ContainsFunc(s.lockCaches(), func(locks *lockcache.Cache) bool { return len(locks.Held(nil)) > 0 })
+	return !held && s.mdt.locks.Empty() && !s.mdt.imp.Uncommitted()
+}
+
+// Leave ends a settled session without ending its export at the MDT, and returns what its successor needs. It takes the place of Close.
+func (s *Session) Leave(ctx context.Context) takeover.Session {
+	s.mdt.keys.stop()
+	s.mgc.Close()
+	s.osts.stop()
+	state := takeover.Session{
+		UUID: s.UUID(), Export: s.mdt.imp.Detach(), Features: s.mdt.features.Load(),
+		Handles: s.mdt.mdc.Export(), Flocks: s.mdt.locks.Flocks(), Losses: s.writeBack.ExportLosses(),
+	}
+	// An export that does not end here is taken over or evicted, and holds nothing.
+	if err := errors.Join(s.osts.close(ctx, ctx), s.mgs.Close(ctx)); err != nil {
+		s.o.Log.Debug("disconnecting for a successor", "err", err)
+	}
+	return state
+}
+
+// inherit takes what the MDT knows of the predecessor, before the first connect.
+func (l *mdtLink) inherit(state *takeover.Session) {
+	l.imp.Resume(state.Export)
+	l.mdc.Inherit(state.Handles)
+	l.locks.InheritFlocks(state.Flocks, state.Export.Instance)
+	l.connectedBefore.Store(true)
+	l.features.Store(state.Features)
+	l.instance.Store(state.Export.Instance)
+}
+
+// Resume is Connect for the successor of a session that has left. It waits for the servers until ctx ends. After an error the process has to end
+// without Close, which would end the export.
+func Resume(ctx context.Context, o Options, state *takeover.Mount) (*Session, client.Opens, error) {
+	s := &Session{o: o, dialer: newDialer(&o)}
+	s.dialer.common.UUID = state.Session.UUID
+	config, err := s.fetchConfig(ctx)
+	if err == nil {
+		s.mdt, err = newMDTLink(s.dialer, config, o.MDTLease)
+	}
+	if err != nil {
+		return nil, client.Opens{}, err
+	}
+	s.mdt.inherit(&state.Session)
+	s.startClient(config)
+	s.writeBack.InheritLosses(state.Session.Losses)
+	successor := client.Takeover{Client: s.client}
+	opens := successor.Inherit(state.Opens)
+	if err := s.mdt.imp.Connect(ctx); err != nil {
+		return nil, client.Opens{}, fmt.Errorf("%s: %w", s.mdt.name, err)
+	}
+	lost, err := successor.Attach(ctx, state.Opens, opens)
+	for _, h := range lost {
+		h.Release()
+	}
+	return s, opens, err
+}

@@ -1,0 +1,79 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"strconv"
+
+	"github.com/strakefs/strake/fs/mounttab"
+	"github.com/strakefs/strake/internal/takeover"
+	"github.com/strakefs/strake/server/config"
+	"github.com/strakefs/strake/ui/internal/supervisor"
+	"github.com/strakefs/strake/ui/param"
+)
+
+// exitError is the status of a worker, which has printed its error itself.
+type exitError int
+
+func (exitError) Error() string   { return "" }
+func (e exitError) ExitCode() int { return int(e) }
+
+// start runs a node. A client without targets does that in a worker, and this process becomes its supervisor.
+func start(ctx context.Context, deps Deps, cfg config.Config, src *source) error {
+	if deps.StartWorker == nil || cfg.Roles.Servers() || len(cfg.Mounts) == 0 {
+		return runNode(ctx, deps, cfg, src)
+	}
+	log, held := newLogger(deps.Stderr, &src.level)
+	held.release()
+	r := runner{deps: deps, cfg: cfg, log: log}
+	stop := func() {}
+	defer func() { stop() }()
+	first := note{Version: takeover.Version, Flags: src.flags, Settings: src.running}
+	status, err := supervisor.Run(supervisor.Options{
+		Note: first.encode(), Environ: workerEnviron(deps.Environ), Stdin: deps.Stdin, Stdout: deps.Stdout, Stderr: deps.Stderr, Log: log, Notify: r.notify,
+		Up: func(mounts []mounttab.Entry, restart func(context.Context, string) (supervisor.Restarted, error)) {
+			stop = r.supervise(mounts, restart)
+		},
+	})
+	switch {
+	case errors.Is(err, supervisor.ErrNoWorker):
+		log.Warn("the mounts will end with this process, which cannot be restarted", "error", err)
+		return runNode(ctx, deps, cfg, src)
+	case err != nil || status == exitOK:
+		return err
+	}
+	return exitError(status)
+}
+
+// workerEnviron lets a worker feed systemd's watchdog, by way of this process, if this one would have to.
+func workerEnviron(environ []string) []string {
+	if getEnv(environ, watchdogPIDEnv) != strconv.Itoa(os.Getpid()) {
+		return environ
+	}
+	return append(slices.Clip(environ), watchdogPIDEnv+"=")
+}
+
+// supervise follows the first worker's start, and serves requests for restarts until stop is called.
+func (r *runner) supervise(mounts []mounttab.Entry, restart func(context.Context, string) (supervisor.Restarted, error)) (stop func()) {
+	var devices []string
+	for _, m := range mounts {
+		devices = append(devices, m.Device)
+	}
+	stopRestarts, err := param.ServeRestarts(devices, func(ctx context.Context, binary string) (param.Restarted, error) {
+		done, err := restart(ctx, binary)
+		return param.Restarted(done), err
+	})
+	if err != nil {
+		r.log.Warn("strake client restart cannot reach this process", "error", err)
+		stopRestarts = func() {}
+	}
+	r.mounts = mounts
+	stopLog := r.lookAfterMounts()
+	r.tellReady()
+	return func() {
+		stopRestarts()
+		stopLog()
+	}
+}
