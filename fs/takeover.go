@@ -64,7 +64,7 @@ func (m *Mount) Leave(ctx context.Context) *takeover.Mount {
 	return state
 }
 
-// Reach reports whether a mount with these options would reach the MGS. It changes nothing.
+// Reach reports whether a mount with these options would reach the MDT. It leaves nothing behind.
 func Reach(ctx context.Context, o Options) error {
 	o.Answer = nil
 	return session.Reach(ctx, o.sessionOptions(o.Kernel.Dir+" (check)"))

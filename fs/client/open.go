@@ -95,6 +95,8 @@ type opening struct {
 	next metacache.NextUse
 	// adopted says that the kernel has the file open already: see Adopt.
 	adopted bool
+	// sizing is nil but after a crash.
+	sizing *Sizing
 }
 
 // Create makes a regular file and opens it; one that exists is opened unless flags hold O_EXCL.
@@ -164,7 +166,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		head.SetUser(o.uid)
 		head.Opened(ctx, e, o.job)
 	}
-	err := in.attach(ctx, e)
+	err := o.sizing.attach(ctx, in, e)
 	if err == nil {
 		in.mu.Lock()
 		in.file.SetJob(o.job)

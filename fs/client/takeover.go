@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/mdc"
@@ -212,18 +213,44 @@ func (t Takeover) inheritDir(state *takeover.Dir) *Dir {
 	return d
 }
 
-// sizeWait is how long Attach waits for the OSTs to tell the size of one file. A file without one works like one that other clients write.
+// sizeWait is how long a successor waits for the OSTs to tell the size of one file. A file without one works like one that other clients write.
 const sizeWait = 2 * time.Second
+
+// Sizing keeps an OST that is away from holding a successor up: after the first wait in vain, no size is waited for. The zero value is ready.
+type Sizing struct{ gaveUp atomic.Bool }
+
+// attach is inode.attach, but does without a size that is late, unless the Sizing is nil.
+func (s *Sizing) attach(ctx context.Context, in *inode, e *mdc.Entry) error {
+	if s == nil {
+		return in.attach(ctx, e)
+	}
+	limited, cancel := context.WithTimeout(ctx, sizeWait)
+	defer cancel()
+	if s.gaveUp.Load() {
+		cancel()
+	}
+	err := in.attach(limited, e)
+	if err != nil && limited.Err() != nil && in.data() != nil {
+		s.gaveUp.Store(true)
+		return ctx.Err()
+	}
+	return err
+}
+
+// Reopen is Client.Open for a file that the kernel has had open since before a crash. Precondition: the client has no Kernel yet.
+func (t Takeover) Reopen(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32, sizing *Sizing) (*Handle, error) {
+	return t.Client.open(ctx, who, f, opening{flags: flags, thread: who.PID, job: who.Job, uid: who.UID, gid: who.GID, sizing: sizing}, new(attr.Attr))
+}
 
 // Attach fetches the layouts and sizes of the inherited files. It removes the handles of those that the MDT has lost from opens, and returns them
 // for the caller to release. The error is ctx's. Precondition: the client has no Kernel yet, which has nothing to drop and is not served.
 func (t Takeover) Attach(ctx context.Context, state takeover.Opens, opens Opens) (lost []*Handle, err error) {
 	var files errgroup.Group
-	var ostAway atomic.Bool
+	var sizing Sizing
 	files.SetLimit(takeoverWorkers)
 	for i := range state.Files {
 		files.Go(func() error {
-			t.attachFile(ctx, &state.Files[i], opens, &ostAway)
+			t.attachFile(ctx, &state.Files[i], opens, &sizing)
 			return ctx.Err()
 		})
 	}
@@ -239,7 +266,7 @@ func (t Takeover) Attach(ctx context.Context, state takeover.Opens, opens Opens)
 	return lost, nil
 }
 
-func (t Takeover) attachFile(ctx context.Context, f *takeover.File, opens Opens, ostAway *atomic.Bool) {
+func (t Takeover) attachFile(ctx context.Context, f *takeover.File, opens Opens, sizing *Sizing) {
 	c := t.Client
 	in := c.get(f.FID)
 	defer c.put(in)
@@ -247,13 +274,7 @@ func (t Takeover) attachFile(ctx context.Context, f *takeover.File, opens Opens,
 	defer c.putEntry(e)
 	err := t.fetch(ctx, f.FID, e)
 	if err == nil {
-		sizing, cancel := context.WithTimeout(ctx, sizeWait)
-		defer cancel()
-		if ostAway.Load() {
-			cancel()
-		}
-		err = in.attach(sizing, e)
-		ostAway.CompareAndSwap(false, sizing.Err() != nil)
+		err = sizing.attach(ctx, in, e)
 	}
 	file := in.data()
 	if file == nil {

@@ -33,6 +33,7 @@ func (n *handleNumbers) add(caller *fuse.InHeader, record ledger.Handle) (fh uin
 	n.count++
 	slot := n.ledger.Take()
 	record.Number = n.count<<ledger.HandleBits | uint64(slot)
+	record.Request = caller.Unique
 	record.UID, record.GID, record.Thread = caller.Uid, caller.Gid, caller.Pid
 	if r := n.ledger.At(slot); r != nil {
 		*r = record

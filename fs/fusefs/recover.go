@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"syscall"
-	"time"
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	"github.com/strakefs/strake/fs/internal/procfs"
 )
 
@@ -22,8 +22,8 @@ import (
 const (
 	// resent marks the number of a request that the kernel has sent before.
 	resent = 1 << 63
-	// purgeTime bounds the purge. It can wait for a held request, and ends when that is served. The servers keep a silent client's locks twice as long.
-	purgeTime = 10 * time.Second
+	// purgeTime bounds the purge. The servers evict a silent client after that time.
+	purgeTime = kernelcache.Timeout
 	// purgePoll is how often the reader looks whether the purge is over, in milliseconds.
 	purgePoll = 2
 )
@@ -62,7 +62,10 @@ type recovery struct {
 	purge *kernelcache.Purge
 	// dead is the worker's process. Its threads may still wait for their own requests.
 	dead int
-	held [][]byte
+	// opens has the slots of the ledger's handles by the numbers of their requests.
+	opens   map[uint64]ledger.Slot
+	handles *ledger.Table[ledger.Handle]
+	held    [][]byte
 }
 
 // Recover empties the kernel's caches after a crash. An error says that the mount cannot be served any more.
@@ -77,12 +80,14 @@ func (n *Successor) Recover(ctx context.Context) error {
 	cache := kernelcache.New(kernelcache.Options{Nodes: kernelcache.Nodes{Root: n.kept.Root}, Conn: n.conn, Proc: proc, Log: n.log, Ledger: n.ledger})
 	cache.Init(n.init())
 	r := recovery{fd: n.kept.Connection, cache: cache, purge: kernelcache.NewPurge(cache), dead: n.ledger.Signer()}
+	r.opens, r.handles = map[uint64]ledger.Slot{}, &n.ledger.Handles
 	n.ledger.Sign()
 	if err := errors.Join(unix.SetNonblock(r.fd, true), n.conn.Resend()); err != nil {
 		return fmt.Errorf("ask the kernel for the unanswered requests: %w", err)
 	}
 	var open []uint64
-	for _, h := range n.ledger.Handles.All() {
+	for slot, h := range n.ledger.Handles.All() {
+		r.opens[h.Request&^resent] = slot
 		if !h.Dir {
 			open = append(open, h.Node)
 		}
@@ -91,24 +96,25 @@ func (n *Successor) Recover(ctx context.Context) error {
 	defer cancel()
 	purged := make(chan error, 1)
 	go func() {
-		purged <- r.purge.Run(ctx, open)
-		cancel()
+		defer cancel()
+		late, err := r.purge.Run(open)
+		if late {
+			n.log.Warn("the kernel drops the last pages while the mount is served again", "dir", n.kept.Place)
+		}
+		purged <- err
 	}()
-	if err := r.read(ctx); err != nil && !n.Gone() {
-		return err
-	}
+	err := r.read(ctx)
 	n.held = r.held
-	select {
-	case err := <-purged:
-		if err == nil || n.Gone() {
-			return nil
+	if err == nil {
+		select {
+		case err = <-purged:
+		default:
+			err = fmt.Errorf("it has not ended within %v", purgeTime)
 		}
-		if !errors.Is(err, context.DeadlineExceeded) {
-			return fmt.Errorf("empty the kernel's caches: %w", err)
-		}
-	default:
 	}
-	n.log.Warn("the kernel's caches are emptied while the mount is served again", "dir", n.kept.Place)
+	if err != nil && !n.Gone() {
+		return fmt.Errorf("empty the kernel's caches: %w", err)
+	}
 	return nil
 }
 
@@ -142,6 +148,10 @@ func (unhurried) YieldReader() {}
 // take answers or holds one request. out is memory for the reply.
 func (r *recovery) take(in, out []byte) {
 	h := (*fuse.InHeader)(unsafe.Pointer(&in[0]))
+	if slot, opened := r.opens[h.Unique&^resent]; opened { // The kernel has never heard of that handle.
+		r.handles.Free(slot)
+		delete(r.opens, h.Unique&^resent)
+	}
 	size, code, answered := r.cache.ServeInternal(unhurried{context.Background()}, in, out[outHeaderSize:])
 	switch {
 	case answered:

@@ -203,10 +203,11 @@ func (s *server) read(b *buffers) (*fuse.InHeader, error) {
 func (s *server) answer(b *buffers) {
 	if s.mount == nil {
 		s.reply(b)
-	}
-	for answered := s.mount == nil; !answered && s.mount.gate.enter(b.in[0], s.heldFrom); {
-		answered = s.reply(b)
-		s.mount.gate.leave()
+	} else {
+		for answered := false; !answered && s.mount.gate.enter(b.in[0], s.heldFrom); {
+			answered = s.reply(b)
+			s.mount.gate.leave()
+		}
 	}
 	if b.largeIn != nil {
 		s.large.Put(b.largeIn)

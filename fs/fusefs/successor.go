@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
@@ -81,13 +80,18 @@ func (n *Successor) Reopen(ctx context.Context, o MountOptions) *Mount {
 	m := n.newMount(&o)
 	var opens errgroup.Group
 	opens.SetLimit(reopenWorkers)
+	byNode, sizing := map[uint64][]ledger.Handle{}, new(client.Sizing)
 	for _, r := range m.fs.numbers.all() {
-		if r.Lost || r.Locked || r.Flags&syscall.O_ACCMODE != syscall.O_RDONLY {
-			continue
+		if !r.Lost && !r.Locked && r.Flags&syscall.O_ACCMODE == syscall.O_RDONLY {
+			byNode[r.Node] = append(byNode[r.Node], r)
 		}
+	}
+	for node, handles := range byNode { // One handle of a file at a time, so that none waits for another's size.
 		opens.Go(func() error {
-			if err := m.fs.reopen(ctx, &r); err != nil {
-				n.log.Warn("a file that was open is lost", "fid", m.fs.node(r.Node), "err", err)
+			for _, r := range handles {
+				if err := m.fs.reopen(ctx, &r, sizing); err != nil {
+					n.log.Warn("a file that was open is lost", "fid", m.fs.node(node), "err", err)
+				}
 			}
 			return nil
 		})
@@ -99,7 +103,7 @@ func (n *Successor) Reopen(ctx context.Context, o MountOptions) *Mount {
 }
 
 // reopen gives a handle of the ledger its file or directory again.
-func (f *FS) reopen(ctx context.Context, r *ledger.Handle) error {
+func (f *FS) reopen(ctx context.Context, r *ledger.Handle, sizing *client.Sizing) error {
 	var who mdc.Caller
 	f.caller(&fuse.InHeader{Opcode: kernelOpen, Caller: fuse.Caller{Owner: fuse.Owner{Uid: r.UID, Gid: r.GID}, Pid: r.Thread}}, 0, &who)
 	flags := r.Flags &^ (syscall.O_TRUNC | syscall.O_CREAT | syscall.O_EXCL)
@@ -110,7 +114,7 @@ func (f *FS) reopen(ctx context.Context, r *ledger.Handle) error {
 		}
 		return err
 	}
-	h, err := f.c.Client.Open(ctx, &who, f.node(r.Node), flags, new(attr.Attr))
+	h, err := client.Takeover{Client: f.c.Client}.Reopen(ctx, &who, f.node(r.Node), flags, sizing)
 	if err != nil {
 		return err
 	}
@@ -143,7 +147,7 @@ func (n *Successor) serve(m *Mount, o *MountOptions, held [][]byte) {
 	b := newBuffers()
 	b.in[0], b.out[0] = n.kept.Init, b.smallOut[:]
 	m.server.init(b)
-	m.server.handle(b) // go-fuse learns the kernel's version from it. The kernel has had its reply.
+	m.server.handle(b) // go-fuse learns the kernel's version. The reply is dropped: the kernel keeps what the first worker has agreed to.
 	requests := make([]*heldRequest, len(held))
 	for i, request := range held {
 		requests[i] = &heldRequest{bytes: request}

@@ -18,13 +18,19 @@ import (
 
 // This file passes a session from one process to the next: see package takeover.
 
-// Reach reports whether a session with these options would get its configuration from the MGS, within Options.Timeout.
+// Reach reports whether a session with these options gets a configuration and a connection to the MDT, each within Options.Timeout.
 func Reach(ctx context.Context, o Options) error {
-	o.SavePath, o.Stats = "", nil
+	o.Stats = nil
 	s := &Session{o: o, dialer: newDialer(&o)}
 	defer s.Abandon(ctx)
-	_, err := s.fetchConfig(ctx)
-	return err
+	config, err := s.fetchConfig(ctx)
+	if err == nil {
+		s.mdt, err = newMDTLink(s.dialer, config, nil)
+	}
+	if err != nil {
+		return err
+	}
+	return s.mdt.connect(ctx, o.Timeout)
 }
 
 // Away fails if the MDT, or an OST that the session is connected to, does not answer.

@@ -10,16 +10,30 @@ import (
 // Version is that of Kept, State and the ledger. A successor refuses any other.
 const Version = 1
 
+// Reason is why a worker is started.
+type Reason uint8
+
+// The reasons.
+const (
+	// First mounts.
+	First Reason = iota
+	// Restart follows a predecessor that serves until the successor is ready.
+	Restart
+	// Rollback follows a successor that has failed, with the binary and the configuration of that one's predecessor.
+	Rollback
+	// Crash follows a worker that has died.
+	Crash
+)
+
 // Worker ties a process to its supervisor.
 type Worker struct {
 	// PID is the supervisor's, by which servers and tools know the client.
-	PID int
+	PID    int
+	Reason Reason
 	// Kept is nil for the first worker, which mounts.
 	Kept []Kept
-	// Await tells the supervisor that this successor is ready, and waits until the predecessor has left. It is nil after a crash.
+	// Await tells the supervisor that this successor is ready, and waits until the predecessor has left. It is for Restart and Rollback.
 	Await func() (*State, error)
-	// MayRefuse says that the predecessor still serves, and goes on if this successor fails before Await.
-	MayRefuse bool
 	// Taken tells the supervisor that the state is used up.
 	Taken func()
 }

@@ -101,6 +101,22 @@ func TestMountOutlivesItsWorker(t *testing.T) {
 	}
 }
 
+// TestCrashWhileAnOSTIsDown holds that the size of one open file does not keep the mount from being served.
+func TestCrashWhileAnOSTIsDown(t *testing.T) { // Not in parallel: another test's child would close the written file, and wait for the OST.
+	m := newMounts(t, 1)
+	dir := m.folder(t)
+	m.setstripe(t, dir+"/log", 2, "64k")
+	written, read := openForTest(t, dir+"/log", os.O_WRONLY), openForTest(t, dir+"/log", os.O_RDONLY)
+	_, err := written.WriteString("line\n")
+	must(t, errors.Join(err, written.Sync()))
+	oss := m.server(t, 0)
+	oss.kill(t)
+	m.crashWorker(t, m.client(t, 0))
+	must(t, os.Mkdir(dir+"/served", 0o755))
+	oss.again(t)
+	wantText(t, read, "line\n")
+}
+
 // TestMountEndsWithItsSupervisor: by a kill of the process that was started, and by the third crash in a minute.
 func TestMountEndsWithItsSupervisor(t *testing.T) {
 	t.Parallel()

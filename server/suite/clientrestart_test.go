@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -417,4 +418,28 @@ func TestFaultsBetweenTwoWorkers(t *testing.T) { // Not in parallel: another tes
 			t.Errorf("the other mount reads %q", got)
 		}
 	}
+}
+
+// TestRestartRollsBackABadConfiguration: the new worker fails after the old one has left, and a change of the mount is refused before that.
+func TestRestartRollsBackABadConfiguration(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "client.yaml")
+	configure := func(text string) { must(t, os.WriteFile(file, []byte(text), 0o600)) }
+	configure("mgs-timeout: 40s\n")
+	c := newCluster(t, layoutProcesses, clusterOptions{extra: map[string]string{"client": "--config " + file}})
+	f := openForTest(t, c.folder(t)+"/f", os.O_RDWR|os.O_CREATE)
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer taken.Close()
+	for text, want := range map[string]string{
+		"http: " + taken.Addr().String(): "the old program goes on", "o: noatime": "takes an unmount", "no such: key": "goes on as before",
+	} {
+		configure(text + "\n")
+		_, err := f.WriteString("x")
+		must(t, err)
+		if _, err := restartClient(c.mnt); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("with %q: %v", text, err)
+		}
+	}
+	wantText(t, f, "xxx")
 }

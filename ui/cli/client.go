@@ -50,6 +50,10 @@ func NewClient() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if pid != 0 && len(mounts) == 0 {
+				fmt.Fprintf(cmd.OutOrStdout(), "process %d keeps its program: it has servers too, or is of a version that needs systemctl restart\n", pid)
+				return nil
+			}
 			return restartClients(cmd.OutOrStdout(), mounts, supervisors, binary)
 		},
 	}

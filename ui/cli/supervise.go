@@ -28,13 +28,24 @@ func start(ctx context.Context, deps Deps, cfg config.Config, src *source) error
 	log, held := newLogger(deps.Stderr, &src.level)
 	held.release()
 	r := runner{deps: deps, cfg: cfg, log: log}
-	stop := func() {}
-	defer func() { stop() }()
+	restarts, unreachable := param.ListenForRestarts()
+	if unreachable == nil {
+		defer restarts.Close()
+	}
+	stopTrimming := func() {}
+	defer func() { stopTrimming() }()
 	first := note{Version: takeover.Version, Flags: src.flags, Settings: src.running}
 	status, err := supervisor.Run(supervisor.Options{
 		Note: first.encode(), Environ: workerEnviron(deps.Environ), Stdin: deps.Stdin, Stdout: deps.Stdout, Stderr: deps.Stderr, Log: log, Notify: r.notify,
 		Up: func(mounts []mounttab.Entry, restart func(context.Context, string) (supervisor.Restarted, error)) {
-			stop = r.supervise(mounts, restart)
+			if unreachable == nil {
+				go serveRestarts(restarts, mounts, restart)
+			} else {
+				log.Warn("strake client restart cannot reach this process", "error", unreachable)
+			}
+			r.mounts = mounts
+			stopTrimming = r.lookAfterMounts()
+			r.tellReady()
 		},
 	})
 	switch {
@@ -55,25 +66,13 @@ func workerEnviron(environ []string) []string {
 	return append(slices.Clip(environ), watchdogPIDEnv+"=")
 }
 
-// supervise follows the first worker's start, and serves requests for restarts until stop is called.
-func (r *runner) supervise(mounts []mounttab.Entry, restart func(context.Context, string) (supervisor.Restarted, error)) (stop func()) {
+func serveRestarts(socket *param.Restarts, mounts []mounttab.Entry, restart func(context.Context, string) (supervisor.Restarted, error)) {
 	var devices []string
 	for _, m := range mounts {
 		devices = append(devices, m.Device)
 	}
-	stopRestarts, err := param.ServeRestarts(devices, func(ctx context.Context, binary string) (param.Restarted, error) {
+	socket.Serve(devices, func(ctx context.Context, binary string) (param.Restarted, error) {
 		done, err := restart(ctx, binary)
 		return param.Restarted(done), err
 	})
-	if err != nil {
-		r.log.Warn("strake client restart cannot reach this process", "error", err)
-		stopRestarts = func() {}
-	}
-	r.mounts = mounts
-	stopLog := r.lookAfterMounts()
-	r.tellReady()
-	return func() {
-		stopRestarts()
-		stopLog()
-	}
 }

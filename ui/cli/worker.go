@@ -81,7 +81,7 @@ func (w *worker) run(deps Deps) error {
 		return fmt.Errorf("version %s cannot take over a mount of the running one: unmount and mount again", BuildVersion(deps.Version))
 	}
 	src := &source{environ: deps.Environ, flags: w.note.Flags, running: w.note.Settings, changed: w.setSettings}
-	if w.link.Reason == supervisor.Restart {
+	if w.link.Reason == takeover.Restart {
 		next, err := gather(src.environ, src.flags)
 		if err != nil {
 			return err
@@ -113,18 +113,16 @@ func successorSettings(running, next config.Settings) (config.Settings, error) {
 }
 
 // succeeds reports whether the mounts exist already. A nil worker is a process without a supervisor.
-func (w *worker) succeeds() bool { return w != nil && w.link.Reason != supervisor.First }
+func (w *worker) succeeds() bool { return w != nil && w.link.Reason != takeover.First }
 
 func (w *worker) takeover() *takeover.Worker {
-	t := &takeover.Worker{PID: w.link.PID, Taken: w.link.Taken, MayRefuse: w.link.Reason == supervisor.Restart}
+	t := &takeover.Worker{PID: w.link.PID, Reason: w.link.Reason, Taken: w.link.Taken}
 	for i, identity := range w.note.Mounts {
 		t.Kept = append(t.Kept, takeover.Kept{Identity: identity, Connection: w.link.Descriptors[2*i], Ledger: w.link.Descriptors[2*i+1]})
 	}
-	if w.link.Reason != supervisor.Crash {
-		t.Await = func() (*takeover.State, error) {
-			state := new(takeover.State)
-			return state, w.link.Await(state)
-		}
+	t.Await = func() (*takeover.State, error) {
+		state := new(takeover.State)
+		return state, w.link.Await(state)
 	}
 	return t
 }

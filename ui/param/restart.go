@@ -46,28 +46,38 @@ type restartReply struct {
 	Error string `json:"error,omitempty"`
 }
 
-// ServeRestarts makes this process's socket and serves it until stop is called. restart gets an absolute path or "",
-// and a context for the wait until it begins.
-func ServeRestarts(devices []string, restart func(ctx context.Context, binary string) (Restarted, error)) (stop func(), err error) {
-	for _, dir := range Folders() {
-		l, path, failed := listen(dir, fmt.Sprintf("client-%d", os.Getpid()), restartSuffix, os.Getpid())
-		if failed != nil {
-			err = errors.Join(err, failed)
-			continue
-		}
-		go func() {
-			for {
-				c, err := l.AcceptUnix()
-				if err != nil {
-					return
-				}
-				go serveRestart(c, Supervisor{PID: os.Getpid(), Devices: devices}, restart)
-			}
-		}()
-		return func() { _ = errors.Join(remove(path), l.Close()) }, nil
-	}
-	return nil, err
+// Restarts is this process's socket.
+type Restarts struct {
+	l    *net.UnixListener
+	path string
 }
+
+// ListenForRestarts makes the socket. It comes before the mounts, so that whoever sees one of them finds the socket, and waits there for Serve.
+func ListenForRestarts() (*Restarts, error) {
+	var errs []error
+	for _, dir := range Folders() {
+		l, path, err := listen(dir, fmt.Sprintf("client-%d", os.Getpid()), restartSuffix, os.Getpid())
+		if err == nil {
+			return &Restarts{l, path}, nil
+		}
+		errs = append(errs, err)
+	}
+	return nil, errors.Join(errs...)
+}
+
+// Serve returns after Close. restart gets an absolute path or "", and a context for the wait until it begins.
+func (r *Restarts) Serve(devices []string, restart func(ctx context.Context, binary string) (Restarted, error)) {
+	for {
+		c, err := r.l.AcceptUnix()
+		if err != nil {
+			return
+		}
+		go serveRestart(c, Supervisor{PID: os.Getpid(), Devices: devices}, restart)
+	}
+}
+
+// Close removes the socket.
+func (r *Restarts) Close() error { return errors.Join(remove(r.path), r.l.Close()) }
 
 func serveRestart(c *net.UnixConn, hello Supervisor, restart func(context.Context, string) (Restarted, error)) {
 	defer c.Close()

@@ -23,7 +23,7 @@ import (
 func StartWorker(ctx context.Context, cfg config.Config, version string, log *slog.Logger, w *takeover.Worker) (*Process, error) {
 	p := newProcess(cfg, version, log)
 	p.worker = w
-	if w.Kept == nil {
+	if w.Reason == takeover.First {
 		return p.startOrStop(ctx)
 	}
 	if err := p.succeed(ctx); err != nil {
@@ -36,10 +36,12 @@ func StartWorker(ctx context.Context, cfg config.Config, version string, log *sl
 func (p *Process) succeed(ctx context.Context) (err error) {
 	w, state := p.worker, new(takeover.State)
 	var successors map[int]*fs.Successor
-	if w.Await == nil { // First: the dead worker's locks do not last.
+	if w.Reason == takeover.Crash { // First: the dead worker's locks do not last.
 		if successors, err = p.inherit(ctx, state); err != nil {
 			return err
 		}
+	}
+	if w.Reason != takeover.Restart {
 		p.dropBusyPort()
 	}
 	fails := p.registerProcess()
@@ -51,7 +53,7 @@ func (p *Process) succeed(ctx context.Context) (err error) {
 		return err
 	}
 	options := p.allMountOptions(node)
-	if w.Await != nil {
+	if w.Reason != takeover.Crash {
 		if state, err = p.awaitState(ctx, options[0]); err != nil {
 			return err
 		}
@@ -73,11 +75,11 @@ func (p *Process) succeed(ctx context.Context) (err error) {
 	return nil
 }
 
-// reachTime bounds the wait for the MGS before the predecessor leaves.
+// reachTime bounds the wait for the MGS, and for the MDT, before the predecessor leaves.
 const reachTime = 10 * time.Second
 
 func (p *Process) awaitState(ctx context.Context, o fs.Options) (*takeover.State, error) {
-	if p.worker.MayRefuse {
+	if p.worker.Reason == takeover.Restart {
 		o.Timeout = reachTime
 		if err := fs.Reach(ctx, o); err != nil {
 			return nil, err
@@ -90,7 +92,7 @@ func (p *Process) awaitState(ctx context.Context, o fs.Options) (*takeover.State
 func (p *Process) inherit(ctx context.Context, state *takeover.State) (map[int]*fs.Successor, error) {
 	successors := map[int]*fs.Successor{}
 	for i, kept := range p.worker.Kept {
-		if p.worker.Await != nil && state.Mounts[i] == nil {
+		if p.worker.Reason != takeover.Crash && state.Mounts[i] == nil {
 			continue
 		}
 		n, err := fs.Inherit(ctx, kept, state.Mounts[i], p.log)
@@ -106,7 +108,7 @@ func (p *Process) inherit(ctx context.Context, state *takeover.State) (map[int]*
 
 func (p *Process) serveInherited(ctx context.Context, node *server.Node, successors map[int]*fs.Successor) {
 	event := stats.Event{Kind: stats.EventChange, Title: "was restarted under its applications"}
-	if p.worker.Await == nil {
+	if p.worker.Reason == takeover.Crash {
 		event = stats.Event{Kind: stats.EventEviction, Trouble: 1, Title: "has crashed, and was taken over",
 			Cause: "files that were open for writing or locked fail with EIO; the client's log has the crash"}
 	}
@@ -122,7 +124,7 @@ func (p *Process) serveInherited(ctx context.Context, node *server.Node, success
 	p.finishStart(node)
 }
 
-// dropBusyPort does without the dashboard if a dead worker that cannot exit yet has its port.
+// dropBusyPort does without the dashboard if its port is taken, perhaps by a dead worker that cannot exit yet. No other worker would follow.
 func (p *Process) dropBusyPort() {
 	if p.cfg.HTTP == "" {
 		return

@@ -15,6 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/mounttab"
+	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/takeover"
 )
 
 // workerFlag begins a worker's first argument, and the number of its channel's descriptor follows. A release without workers refuses it.
@@ -25,7 +27,7 @@ const workerFlag = "--worker="
 type Link struct {
 	// PID is the supervisor's.
 	PID    int
-	Reason Reason
+	Reason takeover.Reason
 	// Note and Descriptors are as the predecessors have left them. The first worker gets Options.Note.
 	Note        []byte
 	Descriptors []int
@@ -74,7 +76,7 @@ func (l *Link) listen() {
 		case kindSignal:
 			l.Signals <- syscall.Signal(m.Number)
 		case kindLeave:
-			l.Leave <- struct{}{}
+			handover.Wake(l.Leave)
 		case kindState:
 			l.state <- m
 		}

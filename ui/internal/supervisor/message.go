@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/mounttab"
+	"github.com/strakefs/strake/internal/takeover"
 )
 
 type kind uint8
@@ -37,25 +38,10 @@ const (
 	kindExit
 )
 
-// Reason is why a worker is started.
-type Reason uint8
-
-// The reasons.
-const (
-	// First mounts.
-	First Reason = iota
-	// Restart follows a predecessor that serves until the successor is ready.
-	Restart
-	// Rollback follows a successor that has failed, with the binary and the configuration of that one's predecessor.
-	Rollback
-	// Crash follows a worker that has died.
-	Crash
-)
-
 // message is one datagram.
 type message struct {
 	Kind   kind
-	Reason Reason
+	Reason takeover.Reason
 	// Number is the supervisor's pid in start, the signal in signal, and the status in exit.
 	Number int
 	// Text is the version in up, the error in refused and exit, and that of sd_notify(3) in notify.

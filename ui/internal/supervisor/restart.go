@@ -7,13 +7,16 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strakefs/strake/internal/takeover"
 	"golang.org/x/sys/unix"
 )
 
 const (
 	// readyTime bounds a successor's start, while its predecessor serves.
 	readyTime = 30 * time.Second
-	// takeTime bounds its wait for the servers after that one has left. It is well below the time after which they evict a silent client.
+	// leaveTime is longer than a worker takes to leave or to refuse.
+	leaveTime = time.Minute
+	// takeTime bounds a successor's wait for the servers after its predecessor has left. It is well below the time after which they evict a silent client.
 	takeTime = 20 * time.Second
 )
 
@@ -60,6 +63,9 @@ func (s *supervisor) restart(binary string) (Restarted, error) {
 	}
 	if err != nil {
 		s.o.Log.Warn("the client is not restarted", "err", err)
+		if s.current.isDead() {
+			return done, errors.New("not restarted: the client's worker has ended meanwhile; see its log")
+		}
 		return done, fmt.Errorf("not restarted, the client goes on as before: %w", err)
 	}
 	defer unix.Close(left.descriptors[0])
@@ -82,15 +88,18 @@ func (s *supervisor) prepare(binary string) (*worker, error) {
 	if len(s.descriptors) == 0 {
 		return nil, errors.New("its mounts cannot be passed on; its log says why")
 	}
+	if s.dismissed {
+		return nil, errors.New("its worker has not answered the last restart: it is stopped, or hangs")
+	}
 	if err := s.checkPlace(binary); err != nil {
 		return nil, err
 	}
-	next, err := s.spawn(binary, Restart)
+	next, err := s.spawn(binary, takeover.Restart)
 	if err != nil {
 		return nil, fmt.Errorf("%s cannot be started: %w", binary, cmp.Or(errors.Unwrap(err), err))
 	}
 	began := time.Now()
-	if s.await(next, func() bool { return len(s.stops) > 0 || time.Since(began) > readyTime }, kindReady) != nil {
+	if s.await(next, func() bool { return len(s.stops) > 0 || s.current.isDead() || time.Since(began) > readyTime }, kindReady) != nil {
 		return next, nil
 	}
 	late := time.Since(began) > readyTime
@@ -123,9 +132,11 @@ func (s *supervisor) checkPlace(binary string) error {
 // dismiss asks the current worker to leave, and returns the message with its state.
 func (s *supervisor) dismiss() (left *message, err error) {
 	s.current.send(&message{Kind: kindLeave})
-	switch m := s.await(s.current, nil, kindLeft, kindRefused); {
+	began := time.Now()
+	switch m := s.await(s.current, func() bool { return time.Since(began) > leaveTime }, kindLeft, kindRefused); {
 	case m == nil:
-		return nil, errors.New("its worker has ended meanwhile")
+		s.dismissed = true
+		return nil, fmt.Errorf("its worker has not answered within %v: it is stopped, or hangs", leaveTime)
 	case m.Kind == kindRefused:
 		return nil, errors.New(m.Text)
 	case len(m.descriptors) != 1:
@@ -138,9 +149,8 @@ func (s *supervisor) dismiss() (left *message, err error) {
 
 // handOver gives the state to the successor, and if that fails before it has used it, to a new worker of the predecessor's program.
 func (s *supervisor) handOver(next *worker, left *message) error {
-	state := &message{Kind: kindState, descriptors: left.descriptors}
 	s.succeed(next)
-	next.send(state)
+	next.send(&message{Kind: kindState, descriptors: left.descriptors})
 	began, overdue := time.Now(), s.stopOverdue()
 	if s.await(next, func() bool { return overdue() || time.Since(began) > takeTime }, kindTaken) != nil {
 		if !s.awaitUp() {
@@ -158,15 +168,34 @@ func (s *supervisor) handOver(next *worker, left *message) error {
 	if late {
 		why = fmt.Sprintf("it has not reached the servers within %v", takeTime)
 	}
-	next.exit = nil // Whatever follows, the mounts must not end for its failure.
-	previous, err := s.spawn(s.runningPath(), Rollback)
-	if err != nil {
-		return fmt.Errorf("the new worker has failed (%s), and the old program does not start: %w", why, err)
-	}
-	s.succeed(previous)
-	previous.send(state)
-	if !s.awaitUp() {
-		return fmt.Errorf("the new worker has failed (%s), and so has the old program: %s", why, previous.describeEnd())
+	if err := s.rollBack(left); err != nil {
+		return fmt.Errorf("the new worker has failed (%s), and so has the old program: %w", why, err)
 	}
 	return fmt.Errorf("not restarted, the old program goes on with all open files: the new worker has failed: %s", why)
+}
+
+// rollBack gives a state to a worker of the program that has left it. After an error the current worker counts as crashed.
+func (s *supervisor) rollBack(left *message) error {
+	s.current.exit = nil
+	previous, err := s.spawn(s.runningPath(), takeover.Rollback)
+	if err != nil {
+		return err
+	}
+	s.succeed(previous)
+	previous.send(&message{Kind: kindState, descriptors: left.descriptors})
+	if s.awaitUp() {
+		return nil
+	}
+	err = errors.New(previous.describeEnd())
+	previous.exit = nil
+	return err
+}
+
+// takeLateState follows a worker that has left after its restart was given up.
+func (s *supervisor) takeLateState(left *message) {
+	defer unix.Close(left.descriptors[0])
+	s.current.kill()
+	if err := s.rollBack(left); err != nil {
+		s.o.Log.Error("the client's worker has left late, and no other takes its state", "err", err)
+	}
 }

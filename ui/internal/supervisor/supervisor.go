@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/mounttab"
+	"github.com/strakefs/strake/internal/takeover"
 )
 
 const (
@@ -49,6 +50,8 @@ type supervisor struct {
 	requests chan request
 	// current serves, or is going to.
 	current *worker
+	// dismissed says that it still owes the answer to a request to leave.
+	dismissed bool
 	// binary is the path that a restart takes by default. running is the program of the last worker that was up, which an upgrade may have unlinked.
 	binary  string
 	running *os.File
@@ -68,12 +71,12 @@ func Run(o Options) (status int, err error) {
 	s := &supervisor{o: o, signals: make(chan os.Signal, signalsMax), requests: make(chan request), binary: ownPath(), note: o.Note}
 	signal.Notify(s.signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGABRT)
 	signal.Ignore(syscall.SIGPIPE)
-	if s.current, err = s.spawn("/proc/self/exe", First); err != nil {
+	if s.current, err = s.spawn("/proc/self/exe", takeover.First); err != nil {
 		return 0, fmt.Errorf("%w: %w", ErrNoWorker, err)
 	}
 	if m := s.await(s.current, nil, kindUp); m != nil {
 		s.mounts, s.descriptors = m.Mounts, m.descriptors
-		s.noteUp(m)
+		s.recordUp(m)
 		s.o.Up(s.mounts, s.ask)
 	}
 	for {
@@ -103,8 +106,8 @@ func ownPath() string {
 	return called
 }
 
-// noteUp follows the current worker's up.
-func (s *supervisor) noteUp(m *message) {
+// recordUp follows the current worker's up.
+func (s *supervisor) recordUp(m *message) {
 	s.version, s.note = m.Text, m.Note
 	if program, err := os.Open(fmt.Sprintf("/proc/%d/exe", s.current.cmd.Process.Pid)); err == nil {
 		_ = s.running.Close() // It is nil at first.
@@ -133,7 +136,11 @@ func (s *supervisor) serve() {
 			if !open {
 				return
 			}
-			s.take(s.current, m)
+			if m.Kind == kindLeft && len(m.descriptors) == 1 {
+				s.takeLateState(m)
+			} else {
+				s.take(s.current, m)
+			}
 		}
 	}
 }
@@ -155,11 +162,13 @@ func (w *worker) signal(sig os.Signal) {
 	}
 }
 
-// take notes a message that may come at any time.
+// take records a message that may come at any time.
 func (s *supervisor) take(w *worker, m *message) {
 	switch m.Kind {
 	case kindExit:
 		w.exit = m
+	case kindRefused:
+		s.dismissed = false
 	case kindNote:
 		s.note = m.Note
 	}
@@ -200,7 +209,7 @@ func (s *supervisor) stopOverdue() func() bool {
 
 // succeed makes a successor the current worker, and gives it the signals that its predecessor has not followed.
 func (s *supervisor) succeed(w *worker) {
-	s.current = w
+	s.current, s.dismissed = w, false
 	for _, sig := range s.stops {
 		w.signal(sig)
 	}
@@ -213,7 +222,7 @@ func (s *supervisor) awaitUp() bool {
 		s.current.kill()
 		return false
 	}
-	s.noteUp(m)
+	s.recordUp(m)
 	return true
 }
 
@@ -228,7 +237,7 @@ func (s *supervisor) recover() error {
 		return fmt.Errorf("the client's worker has crashed %d times within a minute, and the mount ends: %s", len(s.crashes), end)
 	}
 	s.o.Log.Error("the client's worker has crashed, and another one takes the mount over", "why", end)
-	w, err := s.spawn(s.runningPath(), Crash)
+	w, err := s.spawn(s.runningPath(), takeover.Crash)
 	if err != nil {
 		return fmt.Errorf("the client's worker has crashed, and no other starts: %w", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strakefs/strake/internal/takeover"
 	"golang.org/x/sys/unix"
 )
 
@@ -28,7 +29,7 @@ type worker struct {
 }
 
 // spawn starts a worker. Precondition: the calling goroutine stays on its thread, whose end kills the worker.
-func (s *supervisor) spawn(binary string, reason Reason) (*worker, error) {
+func (s *supervisor) spawn(binary string, reason takeover.Reason) (*worker, error) {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
@@ -110,6 +111,15 @@ func (w *worker) watch() {
 func isZombie(pid int) bool {
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	return bytes.HasPrefix(stat[bytes.LastIndexByte(stat, ')')+1:], []byte(" Z"))
+}
+
+func (w *worker) isDead() bool {
+	select {
+	case <-w.dead:
+		return true
+	default:
+		return false
+	}
 }
 
 // kill ends the worker, and waits until it is dead.

@@ -1,11 +1,11 @@
 package kernelcache
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sync/errgroup"
@@ -24,6 +24,8 @@ const (
 	notifyResend = 7
 	// purgeDrops bounds the files whose pages are dropped at once.
 	purgeDrops = 16
+	// purgePagesTime is half of the time for which the servers keep a silent client's locks.
+	purgePagesTime = 10 * time.Second
 )
 
 // CanResend reports whether a kernel with this INIT request can repeat the requests that a dead process has read.
@@ -62,14 +64,16 @@ func (p *Purge) Hold(in *fuse.ReadIn) {
 	p.grown = make(chan struct{})
 }
 
-// dropPages drops the pages of the open files. The next open drops those of the others. The error is ctx's, and the drops go on after it.
-func (p *Purge) dropPages(ctx context.Context, open []uint64) error {
+// dropPages drops the pages of the open files. The next open drops those of the others. It reports false after purgePagesTime, and the drops go on.
+func (p *Purge) dropPages(open []uint64) (dropped bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), purgePagesTime)
+	defer cancel()
 	var drops errgroup.Group
 	drops.SetLimit(purgeDrops)
 	for _, node := range open {
 		drops.Go(func() error { return p.drop(ctx, node) })
 	}
-	return drops.Wait()
+	return drops.Wait() == nil
 }
 
 // drop begins again after each new READ, whose pages may block it.
@@ -117,8 +121,8 @@ func (h *nameHistory) add(at dirName, links uint32, first bool) {
 
 func (h nameHistory) ambiguous() bool { return h.others > 1 }
 
-// Run purges. open are the nodes of the open files. ctx bounds the wait for their pages.
-func (p *Purge) Run(ctx context.Context, open []uint64) error {
+// Run purges. open are the nodes of the open files. late says that pages are still being dropped: dirty ones wait for a truncate that is held.
+func (p *Purge) Run(open []uint64) (late bool, err error) {
 	c := p.cache
 	nodes, ambiguous := c.Inodes.all()
 	c.invalidateAttrs(fuse.FUSE_ROOT_ID)
@@ -126,21 +130,21 @@ func (p *Purge) Run(ctx context.Context, open []uint64) error {
 		c.invalidateAttrs(node)
 	}
 	if !procfs.HasCapability(unix.CAP_DAC_READ_SEARCH) { // Then no name was cached.
-		return p.dropPages(ctx, open)
+		return !p.dropPages(open), nil
 	}
 	if err := p.openEach(nodes, new(internalReplies), func(int) {}); err != nil {
-		return err
+		return false, err
 	}
-	late := p.dropPages(ctx, open)
+	late = !p.dropPages(open)
 	// The kernel gives up an inode whose type changes, with all its dentries. Open files of it fail with EIO.
 	otherType := &internalReplies{getattr: func(_ Request, h *fuse.InHeader, out *fuse.AttrOut) error {
 		out.Attr = fuse.Attr{Ino: h.NodeId, Mode: attr.TypeDir}
 		return nil
 	}}
-	err := p.openEach(ambiguous, otherType, func(fd int) {
+	err = p.openEach(ambiguous, otherType, func(fd int) {
 		_ = unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_BASIC_STATS, new(unix.Statx_t)) // It fails with EIO.
 	})
-	return cmp.Or(err, late)
+	return late, err
 }
 
 // openEach opens nodes by handle, which expires their newest names, and calls use with each descriptor.

@@ -36,6 +36,8 @@ type Node struct {
 type Handle struct {
 	// Number is the kernel's, and 0 in a free record.
 	Number, Node uint64
+	// Request is the number of the kernel's request that has opened it.
+	Request uint64
 	// Flags are those of open(2), and the ids those of its caller.
 	Flags, UID, GID, Thread uint32
 	// Paged says that calls go through the page cache, Locked that an application has taken a lock through it, and Lost that it gives EIO.
