@@ -37,8 +37,10 @@ type askerID uint16
 // no lock names. All of it is guarded by the shard's mu.
 type askerTable struct {
 	entries []askerEntry
-	ids     map[Asker]askerID
-	free    []askerID
+	// ids is nil, and entries lies in first, while the shard has met one asker only.
+	ids   map[Asker]askerID
+	first [1]askerEntry
+	free  []askerID
 	// last is the id that was looked up last, which saves most lookups the hashing.
 	last askerID
 	// missed counts the lookups since the last sweep that found nothing.
@@ -86,6 +88,15 @@ func (sh *shard) internLocked(a *Asker) askerID {
 }
 
 func (t *askerTable) add(a *Asker) askerID {
+	if t.entries == nil {
+		t.first[0].asker = *a
+		t.entries = t.first[:]
+		t.last = 1
+		return t.last
+	}
+	if t.ids == nil {
+		t.ids = map[Asker]askerID{t.entries[0].asker: 1}
+	}
 	if len(t.free) == 0 {
 		t.entries = append(t.entries, askerEntry{})
 		t.free = append(t.free, askerID(len(t.entries)))
@@ -93,9 +104,6 @@ func (t *askerTable) add(a *Asker) askerID {
 	id := t.free[len(t.free)-1]
 	t.free = t.free[:len(t.free)-1]
 	t.entries[id-1].asker = *a
-	if t.ids == nil {
-		t.ids = map[Asker]askerID{}
-	}
 	t.ids[*a] = id
 	return id
 }
