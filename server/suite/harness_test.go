@@ -1000,7 +1000,11 @@ func (n *node) stop(sig syscall.Signal, limit time.Duration) error {
 		return fmt.Errorf("%s had ended before it was stopped: %v", n.name, n.err)
 	default:
 	}
-	_ = cmd.Process.Signal(sig)
+	if sig == syscall.SIGCONT { // See signal.
+		_ = syscall.Kill(workerOf(cmd.Process.Pid), sig)
+	} else {
+		_ = cmd.Process.Signal(sig)
+	}
 	select {
 	case <-n.done:
 	case <-time.After(limit):

@@ -217,10 +217,11 @@ func (c *cluster) key(t *testing.T, status int, want string, args ...string) {
 
 // pauseClientOverRestart leaves the mount known to the MDT from its disk alone, until resume.
 func (c *cluster) pauseClientOverRestart(t *testing.T) (resume func()) {
-	client, mds := c.node(t, "client").cmd.Process, c.node(t, "mds")
-	resume = func() { _ = client.Signal(syscall.SIGCONT) } // It may have ended.
+	client, mds := c.node(t, "client"), c.node(t, "mds")
+	worker := client.workerPID()
+	resume = func() { _ = syscall.Kill(worker, syscall.SIGCONT) } // It may have ended.
 	t.Cleanup(resume)
-	must(t, client.Signal(syscall.SIGSTOP))
+	client.signal(t, syscall.SIGSTOP)
 	mds.kill(t)
 	mds.again(t)
 	must(t, poll(startTimeout, func() error {

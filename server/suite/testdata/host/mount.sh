@@ -241,7 +241,7 @@ for tool in lctl lfs node token; do
 	for verb in $(strake $tool --help | sed -n '/^Available/,/^$/s/^  \([^ ]*\).*/\1/p'); do says 0 "$tool (.* )?$verb( |\$)" cat verbs; done
 done
 install -d -o 4711 two.backups
-stopped="$one $(client "$A")" turn=0
+stopped="$one $(client "$A") $(cat /proc/"$(client "$A")"/task/*/children)" turn=0
 while read -r _ words; do
 	says "[1-9]*" "choose one|say which" strake $words
 done < <(grep -E 'nodemap_|drain|del_ost|rebalance|rebuild_| node | token ' verbs)
