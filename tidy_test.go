@@ -48,7 +48,7 @@ var floors = map[string]place{
 	"fs/changelog": {floor: 1}, "fs/layout": {floor: 1}, "fs/near": {floor: 1}, "fs/ldlm": {floor: 1}, "store": {floor: 1},
 	"fs/internal/kernelcache": {floor: 0, beside: []string{"fs/extent"}},
 
-	"fs/permit": {floor: 1}, "internal/takeover": {floor: 1, beside: []string{"fs/ldlm"}}, "fs/fusefs/internal/ledger": {floor: 0},
+	"internal/mountwatch": {floor: 1}, "fs/permit": {floor: 1}, "internal/takeover": {floor: 1, beside: []string{"fs/ldlm"}}, "fs/fusefs/internal/ledger": {floor: 0},
 	"fs/fusefs/internal/kernelcache": {floor: 1, beside: []string{"internal/takeover"}},
 	"store/boltdev":                  {floor: 1, beside: []string{"store"}},
 	"store/memdev":                   {floor: 1, beside: []string{"store"}},

@@ -34,7 +34,12 @@ var errStopped = errors.New("the requests are left to a successor")
 func (f *FS) takeover() kernelcache.Takeover { return kernelcache.Takeover{Cache: f.cache} }
 
 // Kept is what a supervisor has to hold of a mount that was started with MountOptions.Keep. It is zero if the mount cannot be kept.
-func (m *Mount) Kept() takeover.Kept { return m.kept }
+func (m *Mount) Kept() takeover.Kept {
+	if m.kept == nil {
+		return takeover.Kept{}
+	}
+	return *m.kept
+}
 
 // Freeze holds the applications' requests, waits for the running ones within patience, and calls settle until nothing has been served beside it.
 // Thaw or Leave must follow, also after an error.

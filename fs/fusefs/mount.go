@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/internal/fusermount"
 	"github.com/strakefs/strake/internal/mountpoint"
+	"github.com/strakefs/strake/internal/mountwatch"
 	"github.com/strakefs/strake/internal/takeover"
 	"golang.org/x/sys/unix"
 )
@@ -39,6 +40,8 @@ type MountOptions struct {
 	ChecksAccepted bool
 	// Keep prepares the mount for a successor of this process: see Mount.Kept.
 	Keep bool
+	// Watcher, which may be nil, is told of a new mount before it is served.
+	Watcher mountwatch.Watcher
 	// idmapped says that the kernel is offered id-mapped mounts.
 	idmapped bool
 }
@@ -76,7 +79,7 @@ type Mount struct {
 	dir    string
 	served chan struct{}
 	server *server
-	kept   takeover.Kept
+	kept   *takeover.Kept // nil unless a successor can take the mount over
 }
 
 // Errors of Start.
@@ -169,6 +172,9 @@ func Start(o MountOptions) (*Mount, error) {
 	k.Dir = dir
 	if e, ok := mounttab.At(k.Dir); ok {
 		k.Device = e.Device
+	}
+	if o.Watcher != nil {
+		o.Watcher.Watch(mounttab.Entry{Dir: k.Dir, Device: k.Device})
 	}
 	m.kernel = k
 	m.fs = newFS(o.Options, k)

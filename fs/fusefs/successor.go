@@ -54,7 +54,7 @@ func (n *Successor) init() *fuse.InitIn { return (*fuse.InitIn)(unsafe.Pointer(&
 func (n *Successor) newMount(o *MountOptions) *Mount {
 	o.Root, o.ledger = n.kept.Root, n.ledger
 	n.ledger.Sign()
-	return &Mount{dir: o.Dir, served: make(chan struct{}), kernel: n.conn, kept: n.kept, fs: newFS(o.Options, n.conn)}
+	return &Mount{dir: o.Dir, served: make(chan struct{}), kernel: n.conn, kept: &n.kept, fs: newFS(o.Options, n.conn)}
 }
 
 // Resume serves the mount with the opens and the state that its predecessor has left.
@@ -163,6 +163,6 @@ func (m *Mount) keep(o *MountOptions) {
 		return
 	}
 	o.ledger.Sign()
-	m.kept = takeover.Kept{Connection: connection, Ledger: o.ledger.Descriptor()}
+	m.kept = &takeover.Kept{Connection: connection, Ledger: o.ledger.Descriptor()}
 	m.kept.Identity = takeover.Identity{Place: m.kernel.Dir, Device: m.kernel.Device, Root: o.Root, Init: m.server.initRequest}
 }

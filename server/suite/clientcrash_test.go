@@ -12,11 +12,19 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/fs/mounttab"
 )
 
 // crashWorker kills a client's worker, and waits until another one serves. It skips the test on a kernel that cannot resend requests.
 func (m *mounts) crashWorker(t testing.TB, n *node) {
 	t.Helper()
+	must(t, poll(time.Minute, func() error { // A crash before that is a start that fails.
+		if n.count("strake is up") == 0 {
+			return retry("the client is still starting")
+		}
+		return nil
+	}))
 	before := n.count("strake is up")
 	must(t, syscall.Kill(n.workerPID(), syscall.SIGKILL))
 	must(t, poll(time.Minute, func() error {
@@ -122,12 +130,7 @@ func TestMountEndsWithItsSupervisor(t *testing.T) {
 	t.Parallel()
 	m := newMounts(t, 2)
 	dead := func(i int) {
-		must(t, poll(time.Minute, func() error {
-			if err := unix.Statfs(m.at[i], new(unix.Statfs_t)); !errors.Is(err, unix.ENOTCONN) {
-				return retry("mount %d: %v", i, err)
-			}
-			return nil
-		}))
+		within(t, 2*time.Minute, "the mount's end", func() error { return awaitDeadMount(m.at[i]) })
 	}
 	worker := m.client(t, 0).workerPID()
 	m.client(t, 0).kill(t)
@@ -148,6 +151,36 @@ func TestMountEndsWithItsSupervisor(t *testing.T) {
 	if n.cmd = nil; cmdStatus(n.err) != 1 || n.count("crashed 3 times") == 0 {
 		t.Errorf("%v\n%s", n.err, m.complaints())
 	}
+}
+
+// TestMountEndsWithAClientKilledAtOnce kills the started process while the new mount answers the client's own first requests.
+func TestMountEndsWithAClientKilledAtOnce(t *testing.T) {
+	t.Parallel()
+	m := newMounts(t, 1)
+	n := m.client(t, 0)
+	for range 20 {
+		n.kill(t)
+		within(t, 2*time.Minute, "the mount's end", func() error { return awaitDeadMount(m.at[0]) })
+		n.unblock()
+		must(t, n.start())
+		within(t, time.Minute, "the new mount", func() error {
+			for { // Without a pause, because the moment is short.
+				if e, _ := mounttab.At(m.at[0]); e.Type == mounttab.Strake && unix.Statfs(m.at[0], new(unix.Statfs_t)) == nil {
+					return nil
+				}
+			}
+		})
+	}
+}
+
+// awaitDeadMount returns when calls fail with ENOTCONN. It hangs with the mount.
+func awaitDeadMount(dir string) error {
+	return poll(time.Minute, func() error {
+		if err := unix.Statfs(dir, new(unix.Statfs_t)); !errors.Is(err, unix.ENOTCONN) {
+			return retry("%s: %v", dir, err)
+		}
+		return nil
+	})
 }
 
 // TestSignalToTheGroupIsOneStop: systemd and a terminal signal the supervisor and its worker, and that is not the second signal of a forced stop.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/mounttab"
+	"github.com/strakefs/strake/internal/mountwatch"
 	"github.com/strakefs/strake/server/config"
 )
 
@@ -85,7 +86,7 @@ func (r *runner) run(ctx context.Context) error {
 	if r.deps.worker.succeeds() {
 		return r.succeed(ctx)
 	}
-	startCtx, cancel := context.WithCancel(ctx)
+	startCtx, cancel := context.WithCancel(mountwatch.With(ctx, r.mountWatcher()))
 	defer cancel()
 	result := make(chan started, 1)
 	go func() {
@@ -104,25 +105,30 @@ func (r *runner) run(ctx context.Context) error {
 		return fmt.Errorf("cannot start: %w", s.err)
 	}
 	r.held.release()
-	r.log.Info("strake is up", "mounts", len(r.cfg.Mounts), "http", r.cfg.HTTP, "listen", r.cfg.Listen)
 	r.mounts = s.mounts
 	if w := r.deps.worker; w != nil {
 		r.leaveSession()
 		w.up(BuildVersion(r.deps.Version), s.node.(Worker), r.mounts)
+		r.logUp()
 		defer r.feedWatchdog()()
 	} else {
-		defer r.lookAfterMounts()()
+		r.logUp()
+		defer r.leaveHelper()()
 		defer r.notifyReady()()
 	}
 	return r.serve(s.node)
 }
 
-// lookAfterMounts does what falls to the process that was started, once it has mounts. stop ends the trimming of its log.
-func (r *runner) lookAfterMounts() (stop func()) {
-	if err := watchMounts(r.mounts); err != nil {
-		r.log.Warn("if this process is killed, its mounts may hang until umount -f", "error", err)
+func (r *runner) logUp() {
+	r.log.Info("strake is up", "mounts", len(r.cfg.Mounts), "http", r.cfg.HTTP, "listen", r.cfg.Listen)
+}
+
+// mountWatcher is the process that was started: a worker's death does not end its mounts.
+func (r *runner) mountWatcher() mountwatch.Watcher {
+	if r.deps.worker != nil {
+		return r.deps.worker.link
 	}
-	return r.leaveHelper()
+	return childWatcher{r.log}
 }
 
 // succeed is run for a worker that takes mounts over. A stop waits until it serves them, and the supervisor bounds that wait.
@@ -133,9 +139,9 @@ func (r *runner) succeed(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot take the mount over: %w", err)
 	}
-	r.log.Info("strake is up", "mounts", len(r.cfg.Mounts), "http", r.cfg.HTTP, "listen", r.cfg.Listen)
 	r.mounts = r.deps.worker.mounts()
 	r.deps.worker.up(BuildVersion(r.deps.Version), node.(Worker), nil)
+	r.logUp()
 	return r.serve(node)
 }
 

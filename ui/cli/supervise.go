@@ -37,6 +37,7 @@ func start(ctx context.Context, deps Deps, cfg config.Config, src *source) error
 	first := note{Version: takeover.Version, Flags: src.flags, Settings: src.running}
 	status, err := supervisor.Run(supervisor.Options{
 		Note: first.encode(), Environ: workerEnviron(deps.Environ), Stdin: deps.Stdin, Stdout: deps.Stdout, Stderr: deps.Stderr, Log: log, Notify: r.notify,
+		Watcher: childWatcher{log},
 		Up: func(mounts []mounttab.Entry, restart func(context.Context, string) (supervisor.Restarted, error)) {
 			if unreachable == nil {
 				go serveRestarts(restarts, mounts, restart)
@@ -44,7 +45,7 @@ func start(ctx context.Context, deps Deps, cfg config.Config, src *source) error
 				log.Warn("strake client restart cannot reach this process", "error", unreachable)
 			}
 			r.mounts = mounts
-			stopTrimming = r.lookAfterMounts()
+			stopTrimming = r.leaveHelper()
 			r.tellReady()
 		},
 	})

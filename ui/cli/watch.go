@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"io"
+	"log/slog"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -25,21 +26,24 @@ const watchName = "fuse-watch"
 // deathSignal is a real-time one, which nobody sends by habit.
 const deathSignal = syscall.Signal(44)
 
-// watchMounts starts the child, if there are mounts. It lives as long as this process: who gives up a stop needs it too.
-func watchMounts(own []mounttab.Entry) error {
-	if len(own) == 0 {
-		return nil
+// childWatcher starts a child for each mount.
+type childWatcher struct{ log *slog.Logger }
+
+func (w childWatcher) Watch(m mounttab.Entry) {
+	if err := watchMount(m); err != nil {
+		w.log.Warn("if this process is killed, its mounts may hang until umount -f", "error", err)
 	}
-	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{watchName, strconv.Itoa(len(own))}, Env: []string{"GOMAXPROCS=1"}, Dir: "/",
-		SysProcAttr: &syscall.SysProcAttr{Setsid: true, Pdeathsig: deathSignal}}
-	for _, m := range own {
-		f, err := mounttab.OpenAbort(m.Device)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		cmd.ExtraFiles = append(cmd.ExtraFiles, f)
+}
+
+// watchMount starts the child. It lives as long as this process: who gives up a stop needs it too.
+func watchMount(m mounttab.Entry) error {
+	abort, err := mounttab.OpenAbort(m.Device)
+	if err != nil {
+		return err
 	}
+	defer abort.Close()
+	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{watchName, "1"}, Env: []string{"GOMAXPROCS=1"}, Dir: "/",
+		ExtraFiles: []*os.File{abort}, SysProcAttr: &syscall.SysProcAttr{Setsid: true, Pdeathsig: deathSignal}}
 	if _, err := cmd.StdinPipe(); err != nil {
 		return err
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/internal/mountpoint"
+	"github.com/strakefs/strake/internal/mountwatch"
 	"github.com/strakefs/strake/internal/takeover"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
@@ -181,6 +182,7 @@ func (p *Process) startMounts(ctx context.Context, node *server.Node) error {
 		return nil
 	}
 	for _, o := range p.allMountOptions(node) {
+		o.Kernel.Watcher = mountwatch.From(ctx)
 		m, err := fs.New(ctx, o)
 		if err != nil {
 			return err

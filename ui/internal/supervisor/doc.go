@@ -4,7 +4,7 @@
 // worker says what its successors have to know, nor the descriptors and the state. The messages are those of message.go; kinds and fields may be
 // added, and both sides ignore what they do not know.
 //
-//	first worker:  start ─▶        ◀─ up (note, descriptors)
+//	first worker:  start ─▶        for each mount: ◀─ mounted, watched ─▶     ◀─ up (note, descriptors)
 //	restart:       start ─▶        ◀─ ready     the predecessor: leave ─▶  ◀─ left (state), or refused
 //	               state ─▶        ◀─ taken     ◀─ up (note)
 //	after a crash: start ─▶        ◀─ taken     ◀─ up (note)

@@ -37,6 +37,7 @@ type Link struct {
 
 	channel channel
 	state   chan *message
+	watched chan struct{}
 }
 
 // IsWorker reports whether a supervisor has started the process with these arguments.
@@ -60,6 +61,7 @@ func Join(args []string) (*Link, error) {
 	l := &Link{
 		PID: start.Number, Reason: start.Reason, Note: start.Note, Descriptors: start.descriptors,
 		Signals: make(chan os.Signal, signalsMax), Leave: make(chan struct{}, 1), channel: c, state: make(chan *message, 1),
+		watched: make(chan struct{}, 1),
 	}
 	go l.listen()
 	return l, nil
@@ -67,6 +69,7 @@ func Join(args []string) (*Link, error) {
 
 func (l *Link) listen() {
 	defer close(l.state)
+	defer close(l.watched)
 	for {
 		m, err := l.channel.receive()
 		if err != nil {
@@ -79,7 +82,16 @@ func (l *Link) listen() {
 			handover.Wake(l.Leave)
 		case kindState:
 			l.state <- m
+		case kindWatched:
+			handover.Wake(l.watched)
 		}
+	}
+}
+
+// Watch returns when the supervisor's Options.Watcher watches a new mount.
+func (l *Link) Watch(mount mounttab.Entry) {
+	if l.channel.send(&message{Kind: kindMounted, Mounts: []mounttab.Entry{mount}}) == nil {
+		<-l.watched
 	}
 }
 

@@ -24,6 +24,7 @@ const (
 	kindSignal
 	kindLeave
 	kindState
+	kindWatched
 )
 
 // Kinds of messages from a worker.
@@ -36,6 +37,7 @@ const (
 	kindLeft
 	kindRefused
 	kindExit
+	kindMounted
 )
 
 // message is one datagram.

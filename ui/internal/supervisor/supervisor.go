@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/mounttab"
+	"github.com/strakefs/strake/internal/mountwatch"
 	"github.com/strakefs/strake/internal/takeover"
 )
 
@@ -40,6 +41,8 @@ type Options struct {
 	Log            *slog.Logger
 	// Notify gets the texts of Link.Notify, from any goroutine.
 	Notify func(text string)
+	// Watcher is told of each mount of the first worker, which waits for it.
+	Watcher mountwatch.Watcher
 	// Up is called when the first worker has mounted. restart may be called from any goroutine afterwards.
 	Up func(mounts []mounttab.Entry, restart func(ctx context.Context, binary string) (Restarted, error))
 }
@@ -169,6 +172,11 @@ func (s *supervisor) take(w *worker, m *message) {
 		w.exit = m
 	case kindRefused:
 		s.dismissed = false
+	case kindMounted:
+		for _, mount := range m.Mounts {
+			s.o.Watcher.Watch(mount)
+		}
+		w.send(&message{Kind: kindWatched})
 	case kindNote:
 		s.note = m.Note
 	}
