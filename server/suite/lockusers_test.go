@@ -75,10 +75,10 @@ func TestLocksNameUserAndJob(t *testing.T) {
 			return retry("want\n%s%sin\n%s", holder, waiter, shown)
 		}))
 	}
-	// Each case has a job of its own, so that no lock of an earlier one passes for it.
+	// Each case has a job of its own, so that no lock of an earlier one passes for it. Files stay open: a close gives a write lock back.
 	for _, c := range []struct{ job, kind, hold, want string }{
 		{job: "bytes", kind: "extent", hold: "exec 3<>striped; echo 1 >&3; echo; cat", want: "exec 3<>striped; echo; cat; echo 2 >&3"},
-		{job: "data-on-mdt", kind: "ibits", hold: "echo 1 >>small; echo; cat", want: "echo; cat; cat small"},
+		{job: "data-on-mdt", kind: "ibits", hold: "exec 3<>small; echo 1 >&3; echo; cat", want: "exec 3<>small; echo; cat; echo 2 >&3"},
 		{job: "granted-with-reply", kind: "ibits", hold: "mkdir -m 777 d; ls d; echo; cat", want: "echo; cat; mkdir d/e"},
 		{job: "application", kind: "flock", hold: "flock flock sh -c 'echo; cat'", want: "echo; cat; flock flock true"},
 	} {
