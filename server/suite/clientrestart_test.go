@@ -259,6 +259,9 @@ func TestClientRestartsUnderLoad(t *testing.T) {
 					t.Fatalf("restart %d: %v\n%s", i+1, err, m.complaints())
 				}
 				pauses = append(pauses, pause)
+				if len(pauses)%10 == 0 { // An emulated machine takes long.
+					t.Logf("restart %d: paused for %v", len(pauses), pause)
+				}
 				time.Sleep(time.Duration(i%5) * 50 * time.Millisecond)
 			}
 			j.stop()
