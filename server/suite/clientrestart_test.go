@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -223,6 +224,24 @@ func (j *jobs) contendForLocks(dirs []string) (release func()) {
 	}
 }
 
+// favourRestarts raises the priority of a client's later workers, and of the commands that this goroutine starts, on a machine with one processor.
+// There, as under qemu, the start of a program would get a tenth of the time beside the jobs, and 100 restarts would take an hour.
+func favourRestarts(t *testing.T, client *node) {
+	if runtime.NumCPU() > 1 {
+		return
+	}
+	const nice = -10
+	runtime.LockOSThread() // The thread ends with the test.
+	must(t, unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), nice))
+	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", client.cmd.Process.Pid))
+	must(t, err)
+	for _, thread := range threads {
+		id, err := strconv.Atoi(thread.Name())
+		must(t, err)
+		must(t, unix.Setpriority(unix.PRIO_PROCESS, id, nice))
+	}
+}
+
 // TestClientRestartsUnderLoad replaces a client again and again, and no call fails. STRAKE_SUITE_RESTARTS says how often.
 func TestClientRestartsUnderLoad(t *testing.T) {
 	need(t, "sqlite3", "flock")
@@ -251,6 +270,7 @@ func TestClientRestartsUnderLoad(t *testing.T) {
 				}
 				return nil
 			})
+			favourRestarts(t, m.client(t, 0))
 			var pauses []time.Duration
 			for i := 0; i < restarts && !t.Failed(); i++ {
 				before := m.client(t, 0).workerPID()
