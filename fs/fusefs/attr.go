@@ -22,6 +22,9 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 		f.cache.Inodes.Told(&in.InHeader, &a)
 		return fuse.OK
 	}
+	if byHandle && f.isLost(in.Fh()) { // A read(2) asks first, and would otherwise end with ESTALE, or as if at the end of the file.
+		return fuse.EIO
+	}
 	if code := f.getattr(cancel, &in.InHeader, byHandle, &a); code != fuse.OK {
 		return code
 	}
@@ -29,6 +32,12 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 	f.cache.Inodes.Told(&in.InHeader, &a)
 	out.SetTimeout(f.attrTimeout(&a))
 	return fuse.OK
+}
+
+// isLost reports whether a file's handle has not survived a crash.
+func (f *FS) isLost(fh uint64) bool {
+	_, open := f.files.Load(fh)
+	return !open && f.numbers.unknown(fh) == fuse.EIO
 }
 
 func (f *FS) getattr(cancel <-chan struct{}, h *fuse.InHeader, byHandle bool, a *attr.Attr) fuse.Status {

@@ -289,6 +289,16 @@ func (s *ostSet) stop() {
 
 // close writes dirty data back until flush ends, and disconnects until ctx ends. Precondition: stop has returned.
 func (s *ostSet) close(ctx, flush context.Context) error {
+	return s.disconnect(ctx, flush, s.data.Close)
+}
+
+// leave is close for a settled process that ends. A drop of pages may be waiting for a held READ, which only the successor answers.
+func (s *ostSet) leave(ctx context.Context) error {
+	return s.disconnect(ctx, ctx, func(context.Context) error { return nil })
+}
+
+// disconnect calls awaitCalls between the end of the OSCs and that of their connections.
+func (s *ostSet) disconnect(ctx, flush context.Context, awaitCalls func(context.Context) error) error {
 	s.mu.Lock()
 	all := s.byIndex
 	s.byIndex = nil
@@ -303,7 +313,7 @@ func (s *ostSet) close(ctx, flush context.Context) error {
 	for range all {
 		errs = append(errs, <-closed)
 	}
-	errs = append(errs, s.data.Close(ctx))
+	errs = append(errs, awaitCalls(ctx))
 	for _, o := range all {
 		go func() { closed <- o.imp.Close(ctx) }()
 	}

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,7 +83,7 @@ func (s *Session) Settle(ctx context.Context) error {
 	}
 	for settled := false; !settled; settled = s.holdsNothing() {
 		if err := (client.Takeover{Client: s.client}).Flush(ctx); err != nil {
-			return fmt.Errorf("data is not written back: %w", err)
+			return fmt.Errorf("data is not written back: %w", cmp.Or(ctx.Err(), err))
 		}
 		var returns errgroup.Group
 		for _, locks := range s.lockCaches() {
@@ -132,7 +133,7 @@ func (s *Session) Leave(ctx context.Context) takeover.Session {
 		Handles: s.mdt.mdc.Export(), Flocks: s.mdt.locks.Flocks(), Losses: s.writeBack.ExportLosses(),
 	}
 	// An export that does not end here is taken over or evicted, and holds nothing.
-	if err := errors.Join(s.osts.close(ctx, ctx), s.mgs.Close(ctx)); err != nil {
+	if err := errors.Join(s.osts.leave(ctx), s.mgs.Close(ctx)); err != nil {
 		s.o.Log.Debug("disconnecting for a successor", "err", err)
 	}
 	return state

@@ -369,6 +369,10 @@ func TestRestartThatCannotBeDone(t *testing.T) {
 	refused("lies on the mount", "--binary", dir+"/program", m.at[0])
 	refused("no strake file system is mounted", dir)
 	refused("one mount point, or --all")
+	refused("--binary is empty", "--binary", "", m.at[0])
+	refused("is a directory", "--binary", t.TempDir(), m.at[0])
+	refused("there is no process", "--pid", "2000000000")
+	refused("is a child of the client", "--pid", strconv.Itoa(client.workerPID()))
 
 	_, err := f.WriteString("first")
 	must(t, err)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,7 +41,10 @@ func NewClient() *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if binary != "" {
+			if cmd.Flags().Changed("binary") {
+				if binary == "" {
+					return usageError{errors.New("--binary is empty: name the new program, or leave the flag out")}
+				}
 				if binary, err = filepath.Abs(binary); err != nil {
 					return err
 				}
@@ -51,8 +55,7 @@ func NewClient() *cobra.Command {
 				return err
 			}
 			if pid != 0 && len(mounts) == 0 {
-				fmt.Fprintf(cmd.OutOrStdout(), "process %d keeps its program: it has servers too, or is of a version that needs systemctl restart\n", pid)
-				return nil
+				return keepProgram(cmd.OutOrStdout(), pid, supervisors)
 			}
 			return restartClients(cmd.OutOrStdout(), mounts, supervisors, binary)
 		},
@@ -64,6 +67,21 @@ func NewClient() *cobra.Command {
 	c.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 	c.AddCommand(restart)
 	return c
+}
+
+// keepProgram answers --pid for a process that is no supervisor. One with servers is no error, because a unit's reload does not know its roles.
+func keepProgram(out io.Writer, pid int, supervisors []param.Supervisor) error {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return fmt.Errorf("there is no process %d: give the mount point instead", pid)
+	}
+	for _, s := range supervisors {
+		if strings.Contains(string(status), fmt.Sprintf("\nPPid:\t%d\n", s.PID)) {
+			return fmt.Errorf("process %d is a child of the client: give --pid %d, or the mount point", pid, s.PID)
+		}
+	}
+	fmt.Fprintf(out, "process %d keeps its program: it has servers too, or is of a version that needs systemctl restart\n", pid)
+	return nil
 }
 
 // chooseMounts returns the mount at the directory in args, or else those of the process pid, or else all.
@@ -119,7 +137,15 @@ func restartClients(out io.Writer, mounts []mounttab.Entry, supervisors []param.
 	if len(mounts) == 0 {
 		fmt.Fprintln(out, "no client to restart")
 	}
-	return errors.Join(errs...)
+	var all error
+	for _, err := range errs { // Not errors.Join, whose lines the report would run together.
+		if all == nil {
+			all = err
+		} else {
+			all = fmt.Errorf("%w; %w", all, err)
+		}
+	}
+	return all
 }
 
 func whyNoSupervisor(e mounttab.Entry) error {

@@ -82,7 +82,7 @@ func (p *Process) awaitState(ctx context.Context, o fs.Options) (*takeover.State
 	if p.worker.Reason == takeover.Restart {
 		o.Timeout = reachTime
 		if err := fs.Reach(ctx, o); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("the MDT does not answer; try again when lctl health is green: %w", err)
 		}
 	}
 	return p.worker.Await()

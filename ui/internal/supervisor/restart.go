@@ -66,6 +66,9 @@ func (s *supervisor) restart(binary string) (Restarted, error) {
 		if s.current.isDead() {
 			return done, errors.New("not restarted: the client's worker has ended meanwhile; see its log")
 		}
+		if len(s.stops) > 0 {
+			return done, errors.New("not restarted: the client is stopping")
+		}
 		return done, fmt.Errorf("not restarted, the client goes on as before: %w", err)
 	}
 	defer unix.Close(left.descriptors[0])
@@ -118,8 +121,11 @@ func (s *supervisor) prepare(binary string) (*worker, error) {
 // checkPlace refuses a program on one of the mounts, whose worker would have to serve its own pages.
 func (s *supervisor) checkPlace(binary string) error {
 	var st unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, binary, unix.AT_STATX_DONT_SYNC, 0, &st); err != nil {
+	if err := unix.Statx(unix.AT_FDCWD, binary, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, &st); err != nil {
 		return fmt.Errorf("%s: %w", binary, err)
+	}
+	if st.Mode&unix.S_IFMT == unix.S_IFDIR {
+		return fmt.Errorf("%s is a directory: name the program", binary)
 	}
 	for _, m := range s.mounts {
 		if m.Device == fmt.Sprintf("%d:%d", st.Dev_major, st.Dev_minor) {
@@ -194,6 +200,7 @@ func (s *supervisor) rollBack(left *message) error {
 // takeLateState follows a worker that has left after its restart was given up.
 func (s *supervisor) takeLateState(left *message) {
 	defer unix.Close(left.descriptors[0])
+	s.o.Log.Warn("the client's worker has left after its restart was given up, and another one of the same program takes its place")
 	s.current.kill()
 	if err := s.rollBack(left); err != nil {
 		s.o.Log.Error("the client's worker has left late, and no other takes its state", "err", err)
