@@ -40,6 +40,16 @@ func (m *mounts) crashWorker(t testing.TB, n *node) {
 	}))
 }
 
+// kernelResends reports whether this is Linux 6.9 or later, on which a mount survives a crash.
+func kernelResends(t *testing.T) bool {
+	release, err := os.ReadFile("/proc/sys/kernel/osrelease")
+	must(t, err)
+	var major, minor int
+	_, err = fmt.Sscanf(string(release), "%d.%d", &major, &minor)
+	must(t, err)
+	return major > 6 || major == 6 && minor >= 9
+}
+
 func TestMountOutlivesItsWorker(t *testing.T) {
 	t.Parallel()
 	m := newMounts(t, 2)
@@ -70,9 +80,14 @@ func TestMountOutlivesItsWorker(t *testing.T) {
 	want, err := os.ReadFile(large.Name())
 	must(t, err)
 	defer j.stop()
+	survives := kernelResends(t)
 	j.repeat("the reader", func() error {
 		got := make([]byte, len(want))
-		if _, err := large.ReadAt(got, 0); err != nil || !bytes.Equal(got, want) {
+		_, err := large.ReadAt(got, 0)
+		if err != nil && !survives { // The mount ends with the crash.
+			return nil
+		}
+		if err != nil || !bytes.Equal(got, want) {
 			return fmt.Errorf("wrong bytes, or %w", err)
 		}
 		return unix.Fadvise(int(large.Fd()), 0, 0, unix.FADV_DONTNEED)
