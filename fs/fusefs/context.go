@@ -321,15 +321,11 @@ func (c *requestContext) Park() wakeup.Park {
 
 // Flow implements fair.Caller. The kernel's own requests, and those of threads that cannot be seen, are one flow.
 func (c *requestContext) Flow() fair.Flow {
-	w := c.watcher
-	w.mu.Lock()
-	thread := c.pid // The request may be over.
-	w.mu.Unlock()
-	if thread == 0 || w.callers == nil {
+	uid, job, known := c.userAndJob()
+	if !known {
 		return fair.Flow{}
 	}
-	uid, gid := w.callers.idsOf(thread)
-	return fair.NewFlow(uid+1, w.jobs.of(w.proc, thread, uid, gid))
+	return fair.NewFlow(uid+1, job)
 }
 
 // Value offers the request to handover.WillWait and fair.FlowOf.
