@@ -28,7 +28,7 @@ func (m *mounts) crashWorker(t testing.TB, n *node) {
 	before := n.count("strake is up")
 	must(t, syscall.Kill(n.workerPID(), syscall.SIGKILL))
 	must(t, poll(time.Minute, func() error {
-		if n.count("only from Linux 6.9") > 0 {
+		if !linuxAtLeast(t, 6, 9) && n.count("only from Linux 6.9") > 0 {
 			<-n.done
 			n.cmd = nil
 			t.Skip("the kernel cannot resend requests, and the mount has ended")
@@ -38,16 +38,6 @@ func (m *mounts) crashWorker(t testing.TB, n *node) {
 		}
 		return nil
 	}))
-}
-
-// kernelResends reports whether this is Linux 6.9 or later, on which a mount survives a crash.
-func kernelResends(t *testing.T) bool {
-	release, err := os.ReadFile("/proc/sys/kernel/osrelease")
-	must(t, err)
-	var major, minor int
-	_, err = fmt.Sscanf(string(release), "%d.%d", &major, &minor)
-	must(t, err)
-	return major > 6 || major == 6 && minor >= 9
 }
 
 func TestMountOutlivesItsWorker(t *testing.T) {
@@ -80,7 +70,7 @@ func TestMountOutlivesItsWorker(t *testing.T) {
 	want, err := os.ReadFile(large.Name())
 	must(t, err)
 	defer j.stop()
-	survives := kernelResends(t)
+	survives := linuxAtLeast(t, 6, 9)
 	j.repeat("the reader", func() error {
 		got := make([]byte, len(want))
 		_, err := large.ReadAt(got, 0)

@@ -310,12 +310,20 @@ func idmappedView(t *testing.T, dir string, shift int) (string, error) {
 // needIdmap skips a test on a kernel whose FUSE has no id-mapped mounts.
 func needIdmap(t *testing.T) {
 	t.Helper()
+	if !linuxAtLeast(t, 6, 12) {
+		t.Skip("needs Linux 6.12")
+	}
+}
+
+// linuxAtLeast reports whether the running kernel has this version or a later one.
+func linuxAtLeast(t testing.TB, wantMajor, wantMinor int) bool {
+	t.Helper()
 	release, err := os.ReadFile("/proc/sys/kernel/osrelease")
 	must(t, err)
 	var major, minor int
-	if _, err := fmt.Sscanf(string(release), "%d.%d", &major, &minor); err != nil || major*1000+minor < 6012 {
-		t.Skip("needs Linux 6.12")
-	}
+	_, err = fmt.Sscanf(string(release), "%d.%d", &major, &minor)
+	must(t, err)
+	return major > wantMajor || major == wantMajor && minor >= wantMinor
 }
 
 func throughIdmap(t *testing.T, dir string) map[string]string {
