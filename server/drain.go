@@ -192,7 +192,7 @@ type userScan func(ctx context.Context, after fid.FID, fn func(mdt.User) bool) e
 
 // outsideTrash is scan without the trash. The mover moves that too; what it leaves cannot be reached through a mount, and goes with the OST.
 func (scan userScan) outsideTrash(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error {
-	return scan(ctx, after, func(u mdt.User) bool { return u.Trashed || fn(u) })
+	return scan(ctx, after, func(u mdt.User) bool { return u.Trashed || u.Kept || fn(u) })
 }
 
 // purgeTrash moves what the trash has on the OST, and refuses an OST that something needs afterwards. Only from an
@@ -200,14 +200,16 @@ func (scan userScan) outsideTrash(ctx context.Context, after fid.FID, fn func(md
 func (d *drain) purgeTrash(ctx context.Context, report func(admin.Progress)) error {
 	var purged int64
 	for moved := false; ; moved = true {
-		var trashed []fid.FID
+		var trashed, kept []fid.FID
 		var other fid.FID
 		err := d.allUsers(ctx, fid.FID{}, func(u mdt.User) bool {
 			trashed = append(trashed, u.FID)
-			if !u.Trashed {
+			if u.Kept {
+				kept = append(kept, u.FID)
+			} else if !u.Trashed {
 				other = u.FID
 			}
-			return u.Trashed
+			return other.IsZero()
 		})
 		if err != nil || len(trashed) == 0 {
 			return err
@@ -229,6 +231,11 @@ func (d *drain) purgeTrash(ctx context.Context, report func(admin.Progress)) err
 		if err := d.mdt.Trash().Purge(ctx, trashed); err != nil {
 			return err
 		}
+		for _, f := range kept {
+			if err := d.mdt.Snapshots().EndKeeper(ctx, f); err != nil {
+				return err
+			}
+		}
 		purged += int64(len(trashed))
 		report(admin.Progress{Users: admin.Users{Trash: names, Purged: purged}})
 		d.note(fmt.Sprintf("was needed by %d entries of the trash, which are purged", len(trashed)))
@@ -241,6 +248,9 @@ func (d *drain) trashText(trashed []fid.FID) string {
 	var names []string
 	for _, f := range trashed[:min(len(trashed), named)] {
 		path, _ := d.mdt.Trash().PathOf(f)
+		if path == "" && d.mdt.Snapshots().IsNeeded(f) {
+			path = f.String() + " of snapshots"
+		}
 		names = append(names, cmp.Or(quoteIfOdd(path), f.String()))
 	}
 	if len(trashed) > named {

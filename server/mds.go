@@ -20,6 +20,7 @@ import (
 	"github.com/strakefs/strake/server/authority"
 	"github.com/strakefs/strake/server/internal/rebuild"
 	"github.com/strakefs/strake/server/internal/replica"
+	"github.com/strakefs/strake/server/internal/snapshot"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/osp"
@@ -50,6 +51,7 @@ type mds struct {
 	quota       *qmt.Master
 	healer      *rebuild.Healer
 	journal     *rebuild.Journal
+	snapshots   *snapshot.Manager
 	rebalancing *admin.Runner
 	maintainer  *maintainer
 	leaving     leaving
@@ -231,6 +233,9 @@ func (m *mds) startMDT(ctx context.Context) error {
 	m.quota.FlushBy(m.mdt.FlushClients)
 	m.mdt.Trash().SetSpace(room)
 	m.openHealer()
+	if err := m.openSnapshots(label.FSName); err != nil {
+		return err
+	}
 	m.registerRestore()
 	offerCompaction(m.jobs, m.name, m.dev, n.log)
 	if m.state.scrub, err = n.newScrubber(m.stats, m.mdt, comparedDevice{m.dev, m}); err != nil {
@@ -258,6 +263,7 @@ func (m *mds) run() {
 	}
 	m.lifetime.scrubbing.Go(m.announceDamage)
 	m.lifetime.scrubbing.Go(m.healer.Run)
+	m.lifetime.scrubbing.Go(m.snapshots.Run)
 	if m.journal.Running(rebuild.RebalanceKey) {
 		m.rebalancing.Resume(admin.Command{Verb: admin.Rebalance})
 	}

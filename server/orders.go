@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/maintenance"
+	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/server/internal/replica"
 )
 
@@ -29,6 +30,9 @@ func (n *Node) handleOrders() {
 	n.HandleAtLeader(verbBackupPoint, atMDS(n, (*mds).backupPoint))
 	n.HandleAtLeader(verbMaintenance, atMDS(n, func(m *mds, ctx context.Context, q maintenance.Order) (maintenance.Verdict, error) {
 		return m.maintainer.obey(ctx, q)
+	}))
+	n.HandleAtLeader(verbSnapshots, atMDS(n, func(m *mds, ctx context.Context, q snapshots.Order) (snapshots.Status, error) {
+		return m.snapshots.Obey(ctx, q)
 	}))
 	n.handleTrash()
 	n.HandleAtLeader(verbPetition, replica.Handle(desk{n}.grant))

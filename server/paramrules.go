@@ -10,6 +10,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/limit"
+	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/nodemap"
@@ -83,6 +84,10 @@ func paramRules(c *config.Config) []paramRule {
 		{"osd-strake.*.scrub_busy_percent", between(1, 100)},
 		{"osd-strake.*.scrub_interval", between(0, 3650*86400)},
 		{"osd-strake.*.scrub_max_mb", mebibytes(1, 1<<20)},
+		{snapshots.ScheduleParam, func(value string) error {
+			_, err := snapshots.ParseSchedule(value)
+			return err
+		}},
 		{"oss.max_disk_calls", between(1, 8192)},
 	}
 }

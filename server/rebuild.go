@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/stats"
@@ -30,7 +31,7 @@ func (m *mds) openHealer() {
 	m.journal = &rebuild.Journal{Device: m.dev, Table: at.mover, Writable: func() bool { return m.groupFormat() >= 5 }}
 	m.healer = rebuild.New(m.lifetime.ctx, rebuild.Options{
 		Name: m.name, Files: m.mdt.Mirrored(), OSTs: m.objects, DefaultCopies: m.mdt.DefaultCopies, Log: n.log, Stats: m.stats,
-		NameOf: n.nameOf, Journal: m.journal,
+		NameOf: n.nameOf, Journal: m.journal, Epochs: func() []fid.Epoch { return m.mdt.Snapshots().Catalog().List().Epochs },
 	})
 	execute := func(ctx context.Context, _ admin.Command, report func(admin.Progress)) error {
 		return m.journaled(rebuild.RebalanceKey, func() error { return m.rebalance(ctx, report) })

@@ -143,6 +143,9 @@ func (n *Node) nameOf(file fid.FID) string {
 		if path, ok := m.mdt.Trash().PathOf(file); ok {
 			return quoteIfOdd(path) + " " + file.String() + " in the trash"
 		}
+		if m.mdt.Snapshots().IsNeeded(file) {
+			return file.String() + " in snapshots"
+		}
 	}
 	return file.String()
 }

@@ -105,6 +105,8 @@ const (
 	OpAnnounceTruncate
 	// OpReissue signs a client's tickets with a new key (ReissueRequest, ReissueReply). It waits for nothing.
 	OpReissue
+	// OpSnapshotDiff lists what has changed between two snapshots (SnapshotDiffRequest, SnapshotDiffReply). It takes no lock.
+	OpSnapshotDiff
 )
 
 // Operations of an OST.
@@ -127,6 +129,8 @@ const (
 	OpHeal
 	// OpProve exchanges the positions of MDT and OST (ProveRequest, ProveReply).
 	OpProve
+	// OpSnapshot is an MDT's list of snapshots, or its order to make one (SnapshotRequest, SnapshotReply).
+	OpSnapshot
 )
 
 // Calls of a server to a client.
@@ -177,6 +181,7 @@ var opNames = map[Op]string{
 	OpBlockingBatch: "ldlm_bl_batch", OpOpenAhead: "open_ahead", OpFailCopy: "fail_copy", OpMirror: "mirror", OpHeal: "heal",
 	OpTrash: "trash", OpReclaim: "reclaim", OpDelegate: "delegate", OpBatch: "batch", OpRecall: "writeback_recall",
 	OpProve: "prove", OpAnnounceTruncate: "announce_truncate", OpTruncateNotice: "truncate_notice", OpReissue: "reissue",
+	OpSnapshot: "snapshot", OpSnapshotDiff: "snapshot_diff",
 }
 
 // Known reports whether the operation is one of this version.

@@ -111,6 +111,9 @@ func (db *database) commit(ctx context.Context, tx *store.Tx) error {
 func rebuildOST(ctx context.Context, db *database) error {
 	tx, err := db.begin(ctx, ostClients)
 	if err == nil {
+		err = ost.NoteDamage(db.dev, tx, db.damage)
+	}
+	if err == nil {
 		err = db.commit(ctx, tx)
 	}
 	if err == nil {
@@ -139,6 +142,9 @@ func (s *Set) rebuildMDT(ctx context.Context) error {
 	}
 	db.explain("limits in this range are lost: set them again", "quota_limits")
 	tx, err := db.begin(ctx, t.clients)
+	if err == nil {
+		err = mdt.NoteDamage(dev, t.mdt, tx, db.damage)
+	}
 	if err == nil && db.lacks("sequence") {
 		err = m.skipSequences(ctx, tx)
 	}

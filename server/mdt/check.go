@@ -2,6 +2,7 @@ package mdt
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -72,7 +73,7 @@ func NewRepairer(dev store.Device, tables Tables, key []byte) (*Repairer, error)
 	if err != nil {
 		return nil, fmt.Errorf("mdt: %w", err)
 	}
-	if err := ns.Index.Load(mdd.FormatIndex); err != nil {
+	if err := errors.Join(ns.Index.Load(mdd.FormatIndex), ns.Snapshots.Load(dev, ns.Tables.History())); err != nil {
 		return nil, err
 	}
 	return &Repairer{fsck.NewRepairer(ns.NewTxn(), target.DeviceRecords{KV: dev}, time.Now, nil)}, nil

@@ -94,6 +94,7 @@ func (p *layoutPlan) deleteComponents(n *record.Inode, keep int) {
 	if !gone.HasObjects() {
 		return
 	}
+	p.txn.Retention.Strip(n)
 	p.h.o.Objects.Destroy(p.txn.Tx, p.txn.Env, &gone)
 	n.SizeValid = false
 	p.h.opens.taint(n.FID)

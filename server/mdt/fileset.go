@@ -37,6 +37,15 @@ func (g *guard) top() (fid.FID, error) {
 	return at, nil
 }
 
+// topOf is top in the snapshot that f lies in, if any.
+func (g *guard) topOf(f fid.FID) (fid.FID, error) {
+	top, err := g.top()
+	if err != nil || f.Slot() == fid.SlotList {
+		return top, err
+	}
+	return top.InSlot(f.Slot()), nil
+}
+
 // isTop reports whether f is the client's root.
 func (g *guard) isTop(f fid.FID) bool {
 	top, err := g.top()
@@ -59,7 +68,7 @@ func (g *guard) reach(f fid.FID) error {
 			return err
 		}
 		switch {
-		case g.isTop(f), n.Nlink == 0 && (held || g.xs.hasFolder(f)), n.LostLinks() && g.xs.saw(f, g.policy.Fileset):
+		case g.isTop(f.Live()), n.Nlink == 0 && (held || g.xs.hasFolder(f)), n.LostLinks() && g.xs.saw(f, g.policy.Fileset):
 			return nil
 		case n.Nlink == 0:
 			return status.Stale
@@ -79,7 +88,7 @@ func (g *guard) linksInside(n *record.Inode) (record.Links, error) {
 	if !g.policy.Fenced() {
 		return n.Links, nil
 	}
-	top, err := g.top()
+	top, err := g.topOf(n.FID)
 	if err != nil {
 		return nil, err
 	}

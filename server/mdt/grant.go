@@ -374,7 +374,7 @@ func (q *request) mayEnqueue() error {
 	inode := m.ResType == uint32(ldlm.TypeInodeBits) && id.Hash == 0 &&
 		(m.Mode == uint32(ldlm.PR) || m.Mode == uint32(ldlm.CR)) && ldlm.Bits(m.Bits|m.TryBits)&^grantable == 0
 	dom := m.ResType == uint32(ldlm.TypeInodeBits) && id.Hash == 0 && m.Bits == uint32(ldlm.DOM) && m.TryBits == 0 &&
-		(m.Mode == uint32(ldlm.PR) || m.Mode == uint32(ldlm.PW) && !q.x.ReadOnly)
+		(m.Mode == uint32(ldlm.PR) || m.Mode == uint32(ldlm.PW) && !q.x.ReadOnly && !id.FID().IsAlias())
 	if m.ResType != uint32(ldlm.TypeFlock) && !inode && !dom {
 		return status.Errorf(status.Invalid, "mdt: a client may not lock %v in mode %v", id, ldlm.Mode(m.Mode))
 	}

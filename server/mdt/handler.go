@@ -22,6 +22,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/fair"
 	"github.com/strakefs/strake/server/internal/heal"
+	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/internal/mdd"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/server/internal/mdd/record"
@@ -47,11 +48,13 @@ type Tables struct {
 	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects, Heal, Trash store.Table
 
 	OSTIndex, Shapes store.Table
+	// Snapshots is the first of the tables of package history.
+	Snapshots store.Table
 }
 
 // Specs are the tables that an MDT keeps on its device, in the order of the fields of Tables.
 func Specs() []store.Spec {
-	return []store.Spec{
+	return append([]store.Spec{
 		{Name: "inode", Merger: record.InodeMerger{}, Ascending: true},
 		{Name: "dirent", Scattered: true},
 		{Name: "xattr"},
@@ -67,14 +70,14 @@ func Specs() []store.Spec {
 		{Name: "trash", Ascending: true},
 		{Name: "ost_index", Ascending: true},
 		{Name: "shapes", Merger: record.ShapeMerger{}},
-	}
+	}, history.Specs()...)
 }
 
 // TablesAt says that the device's specs hold those of Specs from index first on.
 func TablesAt(first store.Table) Tables {
 	return Tables{Inode: first, Dirent: first + 1, Xattr: first + 2, Orphan: first + 3, Sequence: first + 4, Usage: first + 5,
 		Changelog: first + 6, ChangelogUsers: first + 7, Data: first + 8, Scrub: first + 9, Suspects: first + 10, Heal: first + 11, Trash: first + 12,
-		OSTIndex: first + 13, Shapes: first + 14}
+		OSTIndex: first + 13, Shapes: first + 14, Snapshots: first + 15}
 }
 
 // Pool is what an MDT wants of its OSTs; osp.Set is one.
@@ -295,6 +298,9 @@ func (h *Handler) start() (err error) {
 	if err := h.openLedger(); err != nil {
 		return err
 	}
+	if err := h.ns.Snapshots.Load(h.dev, h.ns.Tables.History()); err != nil {
+		return err
+	}
 	if err := h.ns.LoadUsage(); err != nil {
 		return err
 	}
@@ -435,6 +441,8 @@ func (q *request) serve() error {
 		return q.guard.reissue(q.c)
 	case wire.OpAnnounceTruncate:
 		return announceTruncate(q)
+	case wire.OpSnapshotDiff:
+		return snapshotDiff(q)
 	case wire.OpDelegate:
 		return delegate(q)
 	case wire.OpBatch:

@@ -1,6 +1,8 @@
 package mdt
 
 import (
+	"bytes"
+	"cmp"
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
@@ -25,6 +27,11 @@ func (q *request) failCopy() error {
 		return err
 	}
 	h := q.h
+	if f.IsAlias() { // Nobody writes it, and its OSTs list the damage that a read has met.
+		err := cmp.Or(q.guard.reach(f), q.op.Txn.Get(f, &q.child))
+		q.c.Reply = &wirepb.FailCopyReply{Layout: bytes.Clone(q.child.Layout)}
+		return err
+	}
 	// The open table comes first, since the period hears of a writer before it goes.
 	writer := h.opens.isWriter(f, q.xs) || h.periods.HadWriter(f, q.x.UUID)
 	if !writer {

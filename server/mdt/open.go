@@ -39,7 +39,7 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 	}
 	changes := posix.Writes(flags) || flags&posix.OTrunc != 0
 	if changes {
-		if q.x.ReadOnly || q.guard.frozen() {
+		if q.x.ReadOnly || q.guard.frozen() || f.IsAlias() {
 			return status.ReadOnly
 		}
 		if err := q.op.Admit(q.ctx(), mdop.Reserve); err != nil {

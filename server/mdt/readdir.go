@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/posix"
+	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
@@ -264,7 +265,7 @@ func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
 		case mdd.IsGone(err):
 			return true, nil
 		case isHeld(err) && !q.req.readdir.Search && q.x.Features().Has(wire.FeatureDamaged): // Whoever needs its attributes looks it up.
-		case !mdd.IsDamaged(err):
+		case !mdd.IsDamaged(err) && !errors.Is(err, history.ErrLost):
 			return false, err
 		}
 	}
@@ -344,12 +345,15 @@ func (q *request) path() error {
 	if err != nil {
 		return err
 	}
-	top, _ := q.guard.top() // linksInside has met its error.
+	top, _ := q.guard.topOf(f) // linksInside has met its error.
 	if r.Paths, err = q.op.Txn.Paths(&q.cred, links, top, m.Link); err != nil {
 		return err
 	}
-	if len(r.Paths) == 0 {
+	if len(r.Paths) == 0 && f != top {
 		return status.NotExist
+	}
+	if s := q.h.ns.Snapshots.List().InSlot(f.Slot()); s != nil {
+		r.Paths = pathsIn(s, r.Paths)
 	}
 	q.c.Reply = r
 	return nil

@@ -281,6 +281,9 @@ func (q *request) fid(seq uint64, oid uint32) (fid.FID, error) {
 	if err != nil {
 		return f, err
 	}
+	if f.IsAlias() && !servesAliases(q.c.Header.Op) {
+		return f, status.ReadOnly
+	}
 	return f, q.guard.reach(f)
 }
 

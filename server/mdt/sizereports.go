@@ -101,7 +101,7 @@ func (s *sizeReports) reportBits(f fid.FID, r *wirepb.SizeReport) (ldlm.Bits, er
 		return 0, err
 	case n.Nlink == 0:
 		return mdop.WriterBits, nil
-	case !n.IsFile() || s.x.ReadOnly:
+	case !n.IsFile() || s.x.ReadOnly || f.IsAlias():
 	case s.op.Txn.ApplyReport(n, sizeReport(r, s.op.By.Now), s.h.opens.standing(f, s.xs)):
 		return mdop.WriterBits, nil
 	}
@@ -233,7 +233,7 @@ func (s *sizeReports) applyOne(ctx context.Context, file *reportedFile, r *wirep
 			return s.op.Txn.Destroy(n)
 		}
 	}
-	if file.gone || s.x.ReadOnly {
+	if file.gone || s.x.ReadOnly || f.IsAlias() {
 		return nil
 	}
 	if !n.IsFile() {

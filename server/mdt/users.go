@@ -16,8 +16,8 @@ import (
 type User struct {
 	FID    fid.FID
 	Folder bool
-	// Trashed says that it is in the trash.
-	Trashed bool
+	// Trashed says that it is in the trash, and Kept that it is removed and only snapshots have it.
+	Trashed, Kept bool
 }
 
 // UsersOf calls fn for the users of an OST behind after, in order of FID, until it returns false. It reads the inodes in slices, and then waits
@@ -34,7 +34,7 @@ func usersIn(ctx context.Context, dev store.Device, scan *mdd.InodeScan, ost lay
 			if err := l.Decode(b); err != nil {
 				scan.Damage = fmt.Errorf("%w: layout of %v: %w", record.ErrFormat, n.FID, err)
 			} else if l.Needs(ost) {
-				return fn(User{FID: n.FID, Folder: n.IsDir(), Trashed: n.InTrash()})
+				return fn(User{FID: n.FID, Folder: n.IsDir(), Trashed: n.InTrash(), Kept: n.IsKeeper()})
 			}
 		}
 		return true

@@ -108,6 +108,20 @@ func (s *Set) Away(ost layout.OSTIndex) bool {
 // Fetches reports whether the OST had wire.FeatureFetch at the last connect.
 func (o *OSP) Fetches() bool { return o.fetches.Load() }
 
+// KeepsHistory reports whether the OST had wire.FeatureSnapshots at the last connect.
+func (o *OSP) KeepsHistory() bool { return o.history.Load() }
+
+// KnownCommitted is a transno that the OST has committed before the call, or 0.
+func (o *OSP) KnownCommitted() uint64 {
+	p := o.set.positions
+	if p == nil {
+		return 0
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return max(p.seen[o.index].Committed, p.stored[o.index].Committed)
+}
+
 // News changes when the OST has something for the healer: see wirepb.StatfsReply.
 func (o *OSP) News() uint64 { return o.news.Load() }
 

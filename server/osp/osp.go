@@ -43,6 +43,7 @@ type OSP struct {
 	location    atomic.Pointer[Location]
 	mirrors     atomic.Bool         // it has wire.FeatureMirror
 	fetches     atomic.Bool         // it has wire.FeatureFetch
+	history     atomic.Bool         // it has wire.FeatureSnapshots
 	entered     time.Time           // when the set has heard of it
 	came        atomic.Int64        // when it came up last, Unix ns
 	moving      *semaphore.Weighted // places for requests of Do
@@ -150,6 +151,7 @@ func (o *OSP) connected(r *wirepb.ConnectReply) {
 	o.mu.Unlock()
 	o.mirrors.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureMirror))
 	o.fetches.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureFetch))
+	o.history.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureSnapshots))
 	o.poll.connected(r)
 	o.came.Store(time.Now().UnixNano())
 	o.setUp(!o.sick.Load())

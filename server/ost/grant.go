@@ -74,7 +74,7 @@ type grants struct {
 // more when the export was made anew; a client that joins its export keeps what it has.
 func (o *OST) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.QuotaFree, r.QuotaEpoch = o.limits.slave.Free()
-	r.Features |= uint64(wire.FeatureRuns | wire.FeatureSums | wire.FeatureFence | wire.FeatureMirror | wire.FeatureFetch)
+	r.Features |= uint64(wire.FeatureRuns | wire.FeatureSums | wire.FeatureFence | wire.FeatureMirror | wire.FeatureFetch | wire.FeatureSnapshots)
 	if o.o.Neighbour != nil {
 		r.Features |= uint64(wire.FeaturePoll)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/ofd"
+	"github.com/strakefs/strake/server/internal/undo"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/quota/qsd"
 	"github.com/strakefs/strake/server/target"
@@ -111,7 +112,7 @@ func (h handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return h.o.serveFallocate(e, x, c)
 	case wire.OpEnqueue, wire.OpConvert, wire.OpCancel, wire.OpProlong:
 		return h.o.serveLocks(e, x, c)
-	case wire.OpObjectSetattr, wire.OpPrecreate, wire.OpDestroy, wire.OpQuotaSlave, wire.OpProve:
+	case wire.OpObjectSetattr, wire.OpPrecreate, wire.OpDestroy, wire.OpQuotaSlave, wire.OpProve, wire.OpSnapshot:
 		if x.Kind != rpc.KindMDT {
 			return status.Errorf(status.Perm, "%s: %v is for metadata targets", h.o.o.Name, c.Header.Op)
 		}
@@ -128,6 +129,8 @@ func (h handler) serveMDT(e *env.Env, c *rpc.Call) error {
 		return h.o.servePrecreate(e, c)
 	case wire.OpProve:
 		return h.serveProve(e, c)
+	case wire.OpSnapshot:
+		return h.o.versions.serveSnapshot(e, c, h.o.t.Recovering())
 	case wire.OpQuotaSlave:
 		return h.o.limits.serve(e, c)
 	}
@@ -145,7 +148,11 @@ func objectOf(m *wirepb.Object) (fid.ObjectID, error) {
 	if m == nil || m.Id == 0 {
 		return fid.ObjectID{}, status.Errorf(status.Invalid, "a request without an object")
 	}
-	return fid.ObjectID{Group: m.Group, ID: m.Id}, nil
+	id := fid.ObjectID{Group: m.Group, ID: m.Id}
+	if undo.IsFile(id.At(0)) {
+		return id, status.Errorf(status.Invalid, "there is no group %#x of objects", id.Group)
+	}
+	return id, nil
 }
 
 // fileOf is the file that a request names as its object's.

@@ -123,6 +123,14 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 		}
 	case wirepb.HealRequest_FETCH:
 		err = fetch{ost: o, mdt: x, call: c, request: m}.serve(e, id, r)
+	case wirepb.HealRequest_HISTORY:
+		if m.Hold != 0 {
+			err = o.useHold(&scratchOf(e).access, peerOf(x), wanted{id: id, ext: ext, lock: m.Hold})
+			defer o.unlock(e)
+		}
+		if err == nil {
+			err = historyCall{call: c, start: m.Start, request: m.History, reply: r}.serve(e, o.versions.undo, id)
+		}
 	case wirepb.HealRequest_RESIZE:
 		err = o.resize(e, x, c, m, id)
 	case wirepb.HealRequest_FIND_DAMAGE:

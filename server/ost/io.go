@@ -54,18 +54,15 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	defer o.disk.leave(int(m.Length))
-	ob, err := o.ofd.Objects.Acquire(e, id)
+	ob, err := o.versions.open(e, id)
 	if err != nil {
 		return err
 	}
-	defer o.ofd.Objects.Release(ob)
-	if ob == nil {
-		return status.Errorf(status.NotExist, "%s: object %v is not there", o.o.Name, id)
-	}
-	size := ob.Size()
+	defer ob.close()
+	size := ob.size()
 	n := int(min(uint64(m.Length), size-min(size, m.Offset)))
 	ext := extent.Extent{Start: m.Offset, End: m.Offset + uint64(n)}
-	if n > 0 && !o.replyFromFile(e, c, ob, ext, m.Lock != 0) {
+	if n > 0 && !o.replyFromFile(e, c, ob.live, ext, m.Lock != 0) {
 		if err := o.replyFromBuffer(e, c, ob, ext, x.Index); err != nil {
 			return err
 		}
@@ -85,8 +82,9 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 
 // replyFromFile lets a read's bytes go from the host's page cache to the client, and reports whether it could. The client
 // must keep them locked until they arrive, and verifies them. After a mismatch the read comes again, with FlagResent.
+// ob is nil for an alias, whose lock does not keep the live bytes from changing.
 func (o *OST) replyFromFile(e *env.Env, c *rpc.Call, ob *ofd.Object, ext extent.Extent, locked bool) bool {
-	if !locked || c.Header.Flags&wire.FlagResent != 0 || !c.TakesFile() {
+	if ob == nil || !locked || c.Header.Flags&wire.FlagResent != 0 || !c.TakesFile() {
 		return false
 	}
 	file, sum := o.ofd.Reader.OpenToSend(e, ob, ext)
@@ -99,14 +97,14 @@ func (o *OST) replyFromFile(e *env.Env, c *rpc.Call, ob *ofd.Object, ext extent.
 }
 
 // replyFromBuffer reads and verifies ext, and makes it the reply's bulk.
-func (o *OST) replyFromBuffer(e *env.Env, c *rpc.Call, ob *ofd.Object, ext extent.Extent, client uint32) error {
+func (o *OST) replyFromBuffer(e *env.Env, c *rpc.Call, ob readable, ext extent.Extent, client uint32) error {
 	var buf []byte
 	if n := ofd.WholeBlocks(ext).Len(); n <= wire.BulkMax {
 		buf = c.BulkBuffer(int(n))
 	} else {
 		buf = make([]byte, n) // Only a read of the largest size that is not aligned.
 	}
-	data, err := o.ofd.Reader.Read(e, ob, ext, buf, client)
+	data, err := ob.read(e, ext, buf, client)
 	if data.HasSum {
 		c.ReplySummed(data.Bytes, data.Sum)
 	} else {
@@ -265,7 +263,7 @@ func (o *OST) serveGlimpse(e *env.Env, x *target.Export, c *rpc.Call) error {
 	c.Reply = r
 	v, err := o.locks.Glimpse(c.Context(), e, id)
 	if errors.Is(err, status.NotExist) {
-		return o.ofd.Groups.CheckCreated(id)
+		return o.ofd.Groups.CheckCreated(id.At(0))
 	}
 	if err != nil {
 		return err
@@ -295,12 +293,15 @@ func (o *OST) versionFor(ctx context.Context, e *env.Env, x *target.Export, id f
 // dataVersion is the number of the newest change of an object's data: of a replay, the one of then. It is kept with the record, so that it stays
 // the same until the next change, whatever starts and stops meanwhile. 0 is an object that was never written, or is not there.
 func (o *OST) dataVersion(e *env.Env, id fid.ObjectID) (uint64, error) {
-	ob, err := o.ofd.Objects.Acquire(e, id)
-	if ob == nil {
+	ob, err := o.versions.open(e, id)
+	if errors.Is(err, status.NotExist) {
+		return 0, nil
+	}
+	if err != nil {
 		return 0, err
 	}
-	defer o.ofd.Objects.Release(ob)
-	return o.ofd.Objects.Attr(ob).DataVersion, nil
+	defer ob.close()
+	return ob.attr().DataVersion, nil
 }
 
 func (o *OST) serveSeek(e *env.Env, x *target.Export, c *rpc.Call) error {
@@ -327,15 +328,12 @@ func (o *OST) serveSeek(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	defer o.disk.leave(0)
-	ob, err := o.ofd.Objects.Acquire(e, id)
+	ob, err := o.versions.open(e, id)
 	if err != nil {
 		return err
 	}
-	defer o.ofd.Objects.Release(ob)
-	if ob == nil {
-		return status.Errorf(status.NotExist, "%s: object %v is not there", o.o.Name, id)
-	}
-	at, err := o.ofd.Reader.Seek(e, ob, m.Offset, m.Hole)
+	defer ob.close()
+	at, err := ob.seek(e, m.Offset, m.Hole)
 	if errors.Is(err, store.ErrNotFound) {
 		return status.NoDevice
 	}
@@ -344,7 +342,7 @@ func (o *OST) serveSeek(e *env.Env, x *target.Export, c *rpc.Call) error {
 	}
 	r := &sc.objectReply
 	r.Reset()
-	fillReply(r, o.ofd.Objects.Attr(ob))
+	fillReply(r, ob.attr())
 	r.Offset = at
 	c.Reply = r
 	return nil
@@ -382,7 +380,7 @@ func (o *OST) serveSync(e *env.Env, c *rpc.Call) error {
 	r.Reset()
 	c.Reply = r
 	if ob == nil {
-		return o.ofd.Groups.CheckCreated(id)
+		return o.ofd.Groups.CheckCreated(id.At(0))
 	}
 	o.stats.syncs.Inc()
 	if err := o.ofd.Committer.Sync(c.Context(), e, ob); err != nil {

@@ -50,7 +50,7 @@ func peerOf(x *target.Export) *peer { return x.State.(*peer) }
 // openLocks makes the namespace, empty.
 func (o *OST) openLocks() {
 	l := o.o.Locks
-	l.Name, l.Objects, l.Evict, l.Busy = "filter-"+o.o.Name, objects{ofd: o.ofd.Objects, disk: o.disk, ctx: o.ctx}, o.evict, o.busy
+	l.Name, l.Objects, l.Evict, l.Busy = "filter-"+o.o.Name, objects{versions: o.versions, disk: o.disk, ctx: o.ctx}, o.evict, o.busy
 	l.Log, l.Stats, l.AdmitWriter = o.o.Log, o.o.Stats, o.admitLock
 	l.Recovering = func() bool { return o.t.Recovering() }
 	if l.Seed == 0 {
@@ -277,15 +277,18 @@ func (o *OST) unlock(e *env.Env) {
 
 // objects are the objects as the lock namespace sees them.
 type objects struct {
-	ofd  *ofd.Objects
-	disk *diskCalls
-	ctx  context.Context // ends with the OST
+	versions versions
+	disk     *diskCalls
+	ctx      context.Context // ends with the OST
 }
 
 // stat takes a place at the disk for an object that is not in memory.
 func (s objects) stat(e *env.Env, id fid.ObjectID) (ofd.Attr, error) {
-	if a, known, err := s.ofd.StatKnown(id); known {
+	if a, known, err := s.versions.ofd.Objects.StatKnown(id); known {
 		return a, err
+	}
+	if err := s.versions.undo.AwaitEpoch(s.ctx, e, id.Epoch()); err != nil {
+		return ofd.Attr{}, err
 	}
 	if !s.disk.try(fair.Flow{}, 0) {
 		e.WillWait()
@@ -294,7 +297,7 @@ func (s objects) stat(e *env.Env, id fid.ObjectID) (ofd.Attr, error) {
 		}
 	}
 	defer s.disk.leave(0)
-	return s.ofd.Stat(e, id)
+	return s.versions.stat(e, id)
 }
 
 // LVB implements lockd.Objects.

@@ -21,6 +21,7 @@ import (
 	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/internal/throttle"
+	"github.com/strakefs/strake/server/internal/undo"
 	"github.com/strakefs/strake/server/jobstats"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/nodemap"
@@ -90,16 +91,17 @@ const CommitEveryDefault = 2 * time.Second
 
 // OST is one object storage target. Make it with New. It implements rpc.Target.
 type OST struct {
-	o      Options
-	t      *target.Target
-	ofd    *ofd.OFD
-	locks  *lockd.Server
-	near   *near.Server // nil: no files are handed out
-	space  space
-	stats  ostStats
-	jobs   *jobstats.Table
-	ledger *scrub.Ledger
-	scrub  scrubTarget
+	o        Options
+	t        *target.Target
+	ofd      *ofd.OFD
+	versions versions
+	locks    *lockd.Server
+	near     *near.Server // nil: no files are handed out
+	space    space
+	stats    ostStats
+	jobs     *jobstats.Table
+	ledger   *scrub.Ledger
+	scrub    scrubTarget
 	// inspector answers tools.
 	inspector target.Inspector
 	counting  chan struct{}   // holds one while usage is counted
@@ -199,6 +201,7 @@ func (s *OST) serve() (err error) {
 	s.o.Memory.Join(s.ofd.Cache)
 	s.register()
 	s.done.Go(s.ofd.Committer.Run)
+	s.done.Go(s.versions.undo.Run)
 	s.done.Go(func() { s.sources.run(s.ctx) })
 	s.done.Go(func() { s.confirmations.run(s.callMDT) })
 	s.done.Go(func() { s.reportSyncs(s.confirmations.ctx) })
@@ -243,10 +246,22 @@ func open(o Options) (*OST, error) {
 	if objects.Accounts == nil {
 		objects.Accounts = s.limits.book
 	}
-	objects.Destroyed = func(e *env.Env, id fid.ObjectID) { s.locks.Destroyed(e, ldlm.ObjectRes(id)) }
+	history := undo.New(s.ctx, undo.Options{
+		Name: o.Name, Device: o.Device, Tables: tableImages, Publish: target.Publish, Log: o.Log, Report: objects.Report,
+	})
+	objects.Preserver = history
+	objects.Destroyed = func(e *env.Env, id fid.ObjectID) {
+		s.locks.Destroyed(e, ldlm.ObjectRes(id))
+		history.Forget(e, id)
+	}
 	objects.Failed = s.stopServing
 	s.ofd = ofd.New(s.ctx, objects)
-	s.scrub = scrubTarget{scrubber: s.ofd.Scrubber, ledger: ledger}
+	s.scrub = scrubTarget{scrubber: s.ofd.Scrubber, history: history, ledger: ledger}
+	s.versions = versions{name: o.Name, ofd: s.ofd, undo: history}
+	if err := history.Load(s.ofd); err != nil {
+		s.cancel()
+		return nil, fmt.Errorf("reading the snapshots: %w", err)
+	}
 	return s, nil
 }
 

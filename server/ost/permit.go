@@ -102,6 +102,12 @@ func (o *OST) permitted(e *env.Env, x *target.Export, c *rpc.Call, mode permit.M
 	if err != nil {
 		return id, err
 	}
+	if id.Epoch() != 0 && mode == permit.Write {
+		return id, status.ReadOnly
+	}
+	if err := o.versions.undo.AwaitEpoch(c.Context(), e, id.Epoch()); err != nil {
+		return id, err
+	}
 	if sc.capability, err = o.check(x, c, shown{m.Capability, id, mode, lock, false}); sc.capability.Mode != 0 {
 		m.OwnerSeq, m.OwnerOid = uint64(sc.capability.File.Seq), sc.capability.File.OID
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/server/internal/undo"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -17,6 +18,8 @@ const (
 	// tableLimited has the ids with a limit of space: the key is a quota.ID, the value tableVersion.
 	tableLimited = ofd.TableLimited
 	tableScrub   = ofd.TableUnsummed + 1
+	// tableImages is the first table of package undo.
+	tableImages = tableScrub + 1
 )
 
 // tableVersion is the first byte of the values that this package stores.
@@ -24,7 +27,7 @@ const tableVersion = 1
 
 // Specs are the tables that an OST's device is opened with, these and no others.
 func Specs() []store.Spec {
-	return slices.Concat(target.Specs(), ofd.Specs(), []store.Spec{scrub.Spec()})
+	return slices.Concat(target.Specs(), ofd.Specs(), []store.Spec{scrub.Spec()}, undo.Specs())
 }
 
 // number reads 8 big-endian bytes.

@@ -191,6 +191,8 @@ const (
 	HealRequest_DIGEST_OUTDATED HealRequest_Verb = 13
 	// FETCH reads [start, end) from source, and writes it to the object as a WRITE under the hold would. The range is at most 4 MiB.
 	HealRequest_FETCH HealRequest_Verb = 14
+	// HISTORY compares or copies what snapshots have of the object: see HistoryRequest.
+	HealRequest_HISTORY HealRequest_Verb = 15
 )
 
 // Enum value maps for HealRequest_Verb.
@@ -211,6 +213,7 @@ var (
 		12: "DECLINE",
 		13: "DIGEST_OUTDATED",
 		14: "FETCH",
+		15: "HISTORY",
 	}
 	HealRequest_Verb_value = map[string]int32{
 		"STATE":           0,
@@ -228,6 +231,7 @@ var (
 		"DECLINE":         12,
 		"DIGEST_OUTDATED": 13,
 		"FETCH":           14,
+		"HISTORY":         15,
 	}
 )
 
@@ -256,6 +260,176 @@ func (x HealRequest_Verb) Number() protoreflect.EnumNumber {
 // Deprecated: Use HealRequest_Verb.Descriptor instead.
 func (HealRequest_Verb) EnumDescriptor() ([]byte, []int) {
 	return file_wire_proto_rawDescGZIP(), []int{147, 0}
+}
+
+type HistoryRequest_Verb int32
+
+const (
+	// DESCRIBE tells the versions of epochs. next is the first MiB from start on with images for them, or 2^64-1.
+	HistoryRequest_DESCRIBE HistoryRequest_Verb = 0
+	// SET gives the object the versions' sizes, times and soundness.
+	HistoryRequest_SET HistoryRequest_Verb = 1
+	// OWN tells for each of epochs the blocks that its version does not share with the next newer one. next is as for DESCRIBE, behind this MiB.
+	HistoryRequest_OWN HistoryRequest_Verb = 2
+	// DIGEST tells kinds and digests of blocks in the version of the one epoch.
+	HistoryRequest_DIGEST HistoryRequest_Verb = 3
+	// READ replies with those blocks as bulk.
+	HistoryRequest_READ HistoryRequest_Verb = 4
+	// WRITE replaces them. kinds has a wire.BlockKind for each, and the bulk the bytes of those with data.
+	HistoryRequest_WRITE HistoryRequest_Verb = 5
+	// DROP makes them those of the next newer version.
+	HistoryRequest_DROP HistoryRequest_Verb = 6
+)
+
+// Enum value maps for HistoryRequest_Verb.
+var (
+	HistoryRequest_Verb_name = map[int32]string{
+		0: "DESCRIBE",
+		1: "SET",
+		2: "OWN",
+		3: "DIGEST",
+		4: "READ",
+		5: "WRITE",
+		6: "DROP",
+	}
+	HistoryRequest_Verb_value = map[string]int32{
+		"DESCRIBE": 0,
+		"SET":      1,
+		"OWN":      2,
+		"DIGEST":   3,
+		"READ":     4,
+		"WRITE":    5,
+		"DROP":     6,
+	}
+)
+
+func (x HistoryRequest_Verb) Enum() *HistoryRequest_Verb {
+	p := new(HistoryRequest_Verb)
+	*p = x
+	return p
+}
+
+func (x HistoryRequest_Verb) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (HistoryRequest_Verb) Descriptor() protoreflect.EnumDescriptor {
+	return file_wire_proto_enumTypes[3].Descriptor()
+}
+
+func (HistoryRequest_Verb) Type() protoreflect.EnumType {
+	return &file_wire_proto_enumTypes[3]
+}
+
+func (x HistoryRequest_Verb) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use HistoryRequest_Verb.Descriptor instead.
+func (HistoryRequest_Verb) EnumDescriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{148, 0}
+}
+
+type SnapshotRequest_Verb int32
+
+const (
+	// FOLLOW makes the OST's snapshots those of cuts, and waits for its disk.
+	SnapshotRequest_FOLLOW SnapshotRequest_Verb = 0
+	// HOLD does the same without waiting, adds the snapshot epoch, and holds all changes for up to 0.8 s.
+	SnapshotRequest_HOLD SnapshotRequest_Verb = 1
+	// RELEASE lets them go on, and waits until the snapshot epoch is on disk. It fails if the hold has expired.
+	SnapshotRequest_RELEASE SnapshotRequest_Verb = 2
+)
+
+// Enum value maps for SnapshotRequest_Verb.
+var (
+	SnapshotRequest_Verb_name = map[int32]string{
+		0: "FOLLOW",
+		1: "HOLD",
+		2: "RELEASE",
+	}
+	SnapshotRequest_Verb_value = map[string]int32{
+		"FOLLOW":  0,
+		"HOLD":    1,
+		"RELEASE": 2,
+	}
+)
+
+func (x SnapshotRequest_Verb) Enum() *SnapshotRequest_Verb {
+	p := new(SnapshotRequest_Verb)
+	*p = x
+	return p
+}
+
+func (x SnapshotRequest_Verb) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SnapshotRequest_Verb) Descriptor() protoreflect.EnumDescriptor {
+	return file_wire_proto_enumTypes[4].Descriptor()
+}
+
+func (SnapshotRequest_Verb) Type() protoreflect.EnumType {
+	return &file_wire_proto_enumTypes[4]
+}
+
+func (x SnapshotRequest_Verb) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SnapshotRequest_Verb.Descriptor instead.
+func (SnapshotRequest_Verb) EnumDescriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{150, 0}
+}
+
+type SnapshotRequest_Cut_Part int32
+
+const (
+	// CONFIRMED: the OST has known of it. MISSED: it was absent, and its changes up to transno precede it. EARLIER: it did not exist.
+	SnapshotRequest_Cut_CONFIRMED SnapshotRequest_Cut_Part = 0
+	SnapshotRequest_Cut_MISSED    SnapshotRequest_Cut_Part = 1
+	SnapshotRequest_Cut_EARLIER   SnapshotRequest_Cut_Part = 2
+)
+
+// Enum value maps for SnapshotRequest_Cut_Part.
+var (
+	SnapshotRequest_Cut_Part_name = map[int32]string{
+		0: "CONFIRMED",
+		1: "MISSED",
+		2: "EARLIER",
+	}
+	SnapshotRequest_Cut_Part_value = map[string]int32{
+		"CONFIRMED": 0,
+		"MISSED":    1,
+		"EARLIER":   2,
+	}
+)
+
+func (x SnapshotRequest_Cut_Part) Enum() *SnapshotRequest_Cut_Part {
+	p := new(SnapshotRequest_Cut_Part)
+	*p = x
+	return p
+}
+
+func (x SnapshotRequest_Cut_Part) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SnapshotRequest_Cut_Part) Descriptor() protoreflect.EnumDescriptor {
+	return file_wire_proto_enumTypes[5].Descriptor()
+}
+
+func (SnapshotRequest_Cut_Part) Type() protoreflect.EnumType {
+	return &file_wire_proto_enumTypes[5]
+}
+
+func (x SnapshotRequest_Cut_Part) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SnapshotRequest_Cut_Part.Descriptor instead.
+func (SnapshotRequest_Cut_Part) EnumDescriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{150, 0, 0}
 }
 
 type Empty struct {
@@ -13223,8 +13397,9 @@ type HealRequest struct {
 	// placement is stored with the object by STAT, and by a HOLD with a fence.
 	Placement *Placement `protobuf:"bytes,14,opt,name=placement,proto3" json:"placement,omitempty"`
 	// share asks HOLD for a capability, with which another OST can read the first 4 MiB of the range while the hold lasts.
-	Share         bool         `protobuf:"varint,15,opt,name=share,proto3" json:"share,omitempty"`
-	Source        *FetchSource `protobuf:"bytes,16,opt,name=source,proto3" json:"source,omitempty"`
+	Share         bool            `protobuf:"varint,15,opt,name=share,proto3" json:"share,omitempty"`
+	Source        *FetchSource    `protobuf:"bytes,16,opt,name=source,proto3" json:"source,omitempty"`
+	History       *HistoryRequest `protobuf:"bytes,17,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13371,6 +13546,447 @@ func (x *HealRequest) GetSource() *FetchSource {
 	return nil
 }
 
+func (x *HealRequest) GetHistory() *HistoryRequest {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// HistoryRequest is about the versions of an object, which are what the snapshots have of it. A set of blocks is a bitmap of the MiB that
+// begins at HealRequest.start. If HealRequest.hold is set, the request fails unless that hold has lasted.
+type HistoryRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Verb     HistoryRequest_Verb    `protobuf:"varint,1,opt,name=verb,proto3,enum=strake.wire.HistoryRequest_Verb" json:"verb,omitempty"`
+	Epochs   []uint32               `protobuf:"varint,2,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`
+	Versions []*ObjectVersion       `protobuf:"bytes,3,rep,name=versions,proto3" json:"versions,omitempty"`
+	Blocks   []byte                 `protobuf:"bytes,4,opt,name=blocks,proto3" json:"blocks,omitempty"`
+	Kinds    []byte                 `protobuf:"bytes,5,opt,name=kinds,proto3" json:"kinds,omitempty"`
+	// keep_older makes WRITE leave older versions as they are.
+	KeepOlder     bool `protobuf:"varint,6,opt,name=keep_older,json=keepOlder,proto3" json:"keep_older,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryRequest) Reset() {
+	*x = HistoryRequest{}
+	mi := &file_wire_proto_msgTypes[148]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryRequest) ProtoMessage() {}
+
+func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[148]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
+func (*HistoryRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{148}
+}
+
+func (x *HistoryRequest) GetVerb() HistoryRequest_Verb {
+	if x != nil {
+		return x.Verb
+	}
+	return HistoryRequest_DESCRIBE
+}
+
+func (x *HistoryRequest) GetEpochs() []uint32 {
+	if x != nil {
+		return x.Epochs
+	}
+	return nil
+}
+
+func (x *HistoryRequest) GetVersions() []*ObjectVersion {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *HistoryRequest) GetBlocks() []byte {
+	if x != nil {
+		return x.Blocks
+	}
+	return nil
+}
+
+func (x *HistoryRequest) GetKinds() []byte {
+	if x != nil {
+		return x.Kinds
+	}
+	return nil
+}
+
+func (x *HistoryRequest) GetKeepOlder() bool {
+	if x != nil {
+		return x.KeepOlder
+	}
+	return false
+}
+
+// ObjectVersion describes an object in one snapshot. sound says that the OST serves it, and late that the OST was absent from the cut.
+type ObjectVersion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint32                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	Blocks        uint64                 `protobuf:"varint,3,opt,name=blocks,proto3" json:"blocks,omitempty"`
+	MtimeSec      int64                  `protobuf:"zigzag64,4,opt,name=mtime_sec,json=mtimeSec,proto3" json:"mtime_sec,omitempty"`
+	MtimeNsec     uint32                 `protobuf:"varint,5,opt,name=mtime_nsec,json=mtimeNsec,proto3" json:"mtime_nsec,omitempty"`
+	Sound         bool                   `protobuf:"varint,6,opt,name=sound,proto3" json:"sound,omitempty"`
+	Late          bool                   `protobuf:"varint,7,opt,name=late,proto3" json:"late,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectVersion) Reset() {
+	*x = ObjectVersion{}
+	mi := &file_wire_proto_msgTypes[149]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectVersion) ProtoMessage() {}
+
+func (x *ObjectVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[149]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectVersion.ProtoReflect.Descriptor instead.
+func (*ObjectVersion) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{149}
+}
+
+func (x *ObjectVersion) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ObjectVersion) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *ObjectVersion) GetBlocks() uint64 {
+	if x != nil {
+		return x.Blocks
+	}
+	return 0
+}
+
+func (x *ObjectVersion) GetMtimeSec() int64 {
+	if x != nil {
+		return x.MtimeSec
+	}
+	return 0
+}
+
+func (x *ObjectVersion) GetMtimeNsec() uint32 {
+	if x != nil {
+		return x.MtimeNsec
+	}
+	return 0
+}
+
+func (x *ObjectVersion) GetSound() bool {
+	if x != nil {
+		return x.Sound
+	}
+	return false
+}
+
+func (x *ObjectVersion) GetLate() bool {
+	if x != nil {
+		return x.Late
+	}
+	return false
+}
+
+// SnapshotRequest tells an OST which snapshots exist, or has it take part in a new one.
+type SnapshotRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Verb  SnapshotRequest_Verb   `protobuf:"varint,1,opt,name=verb,proto3,enum=strake.wire.SnapshotRequest_Verb" json:"verb,omitempty"`
+	// serial rises with each list. An older one is refused.
+	Serial uint64                 `protobuf:"varint,2,opt,name=serial,proto3" json:"serial,omitempty"`
+	Cuts   []*SnapshotRequest_Cut `protobuf:"bytes,3,rep,name=cuts,proto3" json:"cuts,omitempty"`
+	// keep_others keeps the snapshots that cuts lacks.
+	KeepOthers    bool   `protobuf:"varint,4,opt,name=keep_others,json=keepOthers,proto3" json:"keep_others,omitempty"`
+	Epoch         uint32 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotRequest) Reset() {
+	*x = SnapshotRequest{}
+	mi := &file_wire_proto_msgTypes[150]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotRequest) ProtoMessage() {}
+
+func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[150]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
+func (*SnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{150}
+}
+
+func (x *SnapshotRequest) GetVerb() SnapshotRequest_Verb {
+	if x != nil {
+		return x.Verb
+	}
+	return SnapshotRequest_FOLLOW
+}
+
+func (x *SnapshotRequest) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
+func (x *SnapshotRequest) GetCuts() []*SnapshotRequest_Cut {
+	if x != nil {
+		return x.Cuts
+	}
+	return nil
+}
+
+func (x *SnapshotRequest) GetKeepOthers() bool {
+	if x != nil {
+		return x.KeepOthers
+	}
+	return false
+}
+
+func (x *SnapshotRequest) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+// SnapshotReply has the highest epoch that the OST has heard of, and the bytes that it has retained in each epoch.
+type SnapshotReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Highest       uint32                 `protobuf:"varint,1,opt,name=highest,proto3" json:"highest,omitempty"`
+	Epochs        []uint32               `protobuf:"varint,2,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`
+	Bytes         []int64                `protobuf:"zigzag64,3,rep,packed,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotReply) Reset() {
+	*x = SnapshotReply{}
+	mi := &file_wire_proto_msgTypes[151]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotReply) ProtoMessage() {}
+
+func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[151]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotReply.ProtoReflect.Descriptor instead.
+func (*SnapshotReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{151}
+}
+
+func (x *SnapshotReply) GetHighest() uint32 {
+	if x != nil {
+		return x.Highest
+	}
+	return 0
+}
+
+func (x *SnapshotReply) GetEpochs() []uint32 {
+	if x != nil {
+		return x.Epochs
+	}
+	return nil
+}
+
+func (x *SnapshotReply) GetBytes() []int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return nil
+}
+
+// SnapshotDiffRequest asks what has changed below the directory seq, oid. query is a snapshots.DiffQuery as JSON.
+type SnapshotDiffRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Caller        *Caller                `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
+	Seq           uint64                 `protobuf:"fixed64,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	Oid           uint32                 `protobuf:"varint,3,opt,name=oid,proto3" json:"oid,omitempty"`
+	Query         []byte                 `protobuf:"bytes,4,opt,name=query,proto3" json:"query,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotDiffRequest) Reset() {
+	*x = SnapshotDiffRequest{}
+	mi := &file_wire_proto_msgTypes[152]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotDiffRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotDiffRequest) ProtoMessage() {}
+
+func (x *SnapshotDiffRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[152]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotDiffRequest.ProtoReflect.Descriptor instead.
+func (*SnapshotDiffRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{152}
+}
+
+func (x *SnapshotDiffRequest) GetCaller() *Caller {
+	if x != nil {
+		return x.Caller
+	}
+	return nil
+}
+
+func (x *SnapshotDiffRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *SnapshotDiffRequest) GetOid() uint32 {
+	if x != nil {
+		return x.Oid
+	}
+	return 0
+}
+
+func (x *SnapshotDiffRequest) GetQuery() []byte {
+	if x != nil {
+		return x.Query
+	}
+	return nil
+}
+
+// SnapshotDiffReply has a snapshots.DiffPage as JSON.
+type SnapshotDiffReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Page          []byte                 `protobuf:"bytes,1,opt,name=page,proto3" json:"page,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotDiffReply) Reset() {
+	*x = SnapshotDiffReply{}
+	mi := &file_wire_proto_msgTypes[153]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotDiffReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotDiffReply) ProtoMessage() {}
+
+func (x *SnapshotDiffReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[153]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotDiffReply.ProtoReflect.Descriptor instead.
+func (*SnapshotDiffReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{153}
+}
+
+func (x *SnapshotDiffReply) GetPage() []byte {
+	if x != nil {
+		return x.Page
+	}
+	return nil
+}
+
 // FetchSource is a shared hold at another OST.
 type FetchSource struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -13385,7 +14001,7 @@ type FetchSource struct {
 
 func (x *FetchSource) Reset() {
 	*x = FetchSource{}
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13397,7 +14013,7 @@ func (x *FetchSource) String() string {
 func (*FetchSource) ProtoMessage() {}
 
 func (x *FetchSource) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13410,7 +14026,7 @@ func (x *FetchSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchSource.ProtoReflect.Descriptor instead.
 func (*FetchSource) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{148}
+	return file_wire_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *FetchSource) GetTarget() []byte {
@@ -13477,15 +14093,18 @@ type HealReply struct {
 	// fetched answers FETCH: the bytes written, which are fewer than asked for where the source ends.
 	Fetched uint32 `protobuf:"varint,27,opt,name=fetched,proto3" json:"fetched,omitempty"`
 	// fetch_error says why FETCH could not read the source, and has written nothing. unreachable says that the source has not replied.
-	FetchError    []byte `protobuf:"bytes,28,opt,name=fetch_error,json=fetchError,proto3" json:"fetch_error,omitempty"`
-	Unreachable   bool   `protobuf:"varint,29,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	FetchError  []byte `protobuf:"bytes,28,opt,name=fetch_error,json=fetchError,proto3" json:"fetch_error,omitempty"`
+	Unreachable bool   `protobuf:"varint,29,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	// versions and own answer HISTORY.
+	Versions      []*ObjectVersion `protobuf:"bytes,30,rep,name=versions,proto3" json:"versions,omitempty"`
+	Own           [][]byte         `protobuf:"bytes,31,rep,name=own,proto3" json:"own,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HealReply) Reset() {
 	*x = HealReply{}
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13497,7 +14116,7 @@ func (x *HealReply) String() string {
 func (*HealReply) ProtoMessage() {}
 
 func (x *HealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13510,7 +14129,7 @@ func (x *HealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealReply.ProtoReflect.Descriptor instead.
 func (*HealReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{149}
+	return file_wire_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *HealReply) GetRecovering() bool {
@@ -13709,6 +14328,20 @@ func (x *HealReply) GetUnreachable() bool {
 	return false
 }
 
+func (x *HealReply) GetVersions() []*ObjectVersion {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *HealReply) GetOwn() [][]byte {
+	if x != nil {
+		return x.Own
+	}
+	return nil
+}
+
 // FenceRefusal says that a client of a file was refused by a layout fence.
 type FenceRefusal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -13721,7 +14354,7 @@ type FenceRefusal struct {
 
 func (x *FenceRefusal) Reset() {
 	*x = FenceRefusal{}
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13733,7 +14366,7 @@ func (x *FenceRefusal) String() string {
 func (*FenceRefusal) ProtoMessage() {}
 
 func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13746,7 +14379,7 @@ func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRefusal.ProtoReflect.Descriptor instead.
 func (*FenceRefusal) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{150}
+	return file_wire_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *FenceRefusal) GetSeq() uint64 {
@@ -13791,7 +14424,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13803,7 +14436,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13816,7 +14449,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{151}
+	return file_wire_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *TrashRequest) GetCaller() *Caller {
@@ -13913,7 +14546,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13925,7 +14558,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13938,7 +14571,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{152}
+	return file_wire_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *TrashReply) GetResult() []byte {
@@ -13958,7 +14591,7 @@ type ReclaimRequest struct {
 
 func (x *ReclaimRequest) Reset() {
 	*x = ReclaimRequest{}
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13970,7 +14603,7 @@ func (x *ReclaimRequest) String() string {
 func (*ReclaimRequest) ProtoMessage() {}
 
 func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13983,7 +14616,7 @@ func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
 func (*ReclaimRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{153}
+	return file_wire_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *ReclaimRequest) GetAvailBytes() uint64 {
@@ -14011,7 +14644,7 @@ type DelegateRequest struct {
 
 func (x *DelegateRequest) Reset() {
 	*x = DelegateRequest{}
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14023,7 +14656,7 @@ func (x *DelegateRequest) String() string {
 func (*DelegateRequest) ProtoMessage() {}
 
 func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14036,7 +14669,7 @@ func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateRequest.ProtoReflect.Descriptor instead.
 func (*DelegateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{154}
+	return file_wire_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *DelegateRequest) GetSeqs() []uint64 {
@@ -14092,7 +14725,7 @@ type QuotaOwner struct {
 
 func (x *QuotaOwner) Reset() {
 	*x = QuotaOwner{}
-	mi := &file_wire_proto_msgTypes[155]
+	mi := &file_wire_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14104,7 +14737,7 @@ func (x *QuotaOwner) String() string {
 func (*QuotaOwner) ProtoMessage() {}
 
 func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[155]
+	mi := &file_wire_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14117,7 +14750,7 @@ func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaOwner.ProtoReflect.Descriptor instead.
 func (*QuotaOwner) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{155}
+	return file_wire_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *QuotaOwner) GetUid() uint32 {
@@ -14161,7 +14794,7 @@ type DelegateReply struct {
 
 func (x *DelegateReply) Reset() {
 	*x = DelegateReply{}
-	mi := &file_wire_proto_msgTypes[156]
+	mi := &file_wire_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14173,7 +14806,7 @@ func (x *DelegateReply) String() string {
 func (*DelegateReply) ProtoMessage() {}
 
 func (x *DelegateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[156]
+	mi := &file_wire_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14186,7 +14819,7 @@ func (x *DelegateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateReply.ProtoReflect.Descriptor instead.
 func (*DelegateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{156}
+	return file_wire_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *DelegateReply) GetLayout() []byte {
@@ -14243,7 +14876,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_wire_proto_msgTypes[157]
+	mi := &file_wire_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14255,7 +14888,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[157]
+	mi := &file_wire_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14268,7 +14901,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{157}
+	return file_wire_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *BatchRequest) GetCallers() []*Caller {
@@ -14329,7 +14962,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_wire_proto_msgTypes[158]
+	mi := &file_wire_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14341,7 +14974,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[158]
+	mi := &file_wire_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14354,7 +14987,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{158}
+	return file_wire_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *Change) GetKind() uint32 {
@@ -14501,7 +15134,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_wire_proto_msgTypes[159]
+	mi := &file_wire_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14513,7 +15146,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[159]
+	mi := &file_wire_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14526,7 +15159,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{159}
+	return file_wire_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *BatchReply) GetRecovery() []byte {
@@ -14555,7 +15188,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_wire_proto_msgTypes[160]
+	mi := &file_wire_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14567,7 +15200,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[160]
+	mi := &file_wire_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14580,7 +15213,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{160}
+	return file_wire_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *RecallRequest) GetInos() []uint64 {
@@ -14607,7 +15240,7 @@ type RecallReply struct {
 
 func (x *RecallReply) Reset() {
 	*x = RecallReply{}
-	mi := &file_wire_proto_msgTypes[161]
+	mi := &file_wire_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14619,7 +15252,7 @@ func (x *RecallReply) String() string {
 func (*RecallReply) ProtoMessage() {}
 
 func (x *RecallReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[161]
+	mi := &file_wire_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14632,7 +15265,7 @@ func (x *RecallReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallReply.ProtoReflect.Descriptor instead.
 func (*RecallReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{161}
+	return file_wire_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *RecallReply) GetFloor() uint64 {
@@ -14657,7 +15290,7 @@ type TruncateNotice struct {
 
 func (x *TruncateNotice) Reset() {
 	*x = TruncateNotice{}
-	mi := &file_wire_proto_msgTypes[162]
+	mi := &file_wire_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14669,7 +15302,7 @@ func (x *TruncateNotice) String() string {
 func (*TruncateNotice) ProtoMessage() {}
 
 func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[162]
+	mi := &file_wire_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14682,7 +15315,7 @@ func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNotice.ProtoReflect.Descriptor instead.
 func (*TruncateNotice) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{162}
+	return file_wire_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *TruncateNotice) GetSeq() uint64 {
@@ -14725,7 +15358,7 @@ type TruncateNoticeReply struct {
 
 func (x *TruncateNoticeReply) Reset() {
 	*x = TruncateNoticeReply{}
-	mi := &file_wire_proto_msgTypes[163]
+	mi := &file_wire_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14737,7 +15370,7 @@ func (x *TruncateNoticeReply) String() string {
 func (*TruncateNoticeReply) ProtoMessage() {}
 
 func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[163]
+	mi := &file_wire_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14750,7 +15383,7 @@ func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNoticeReply.ProtoReflect.Descriptor instead.
 func (*TruncateNoticeReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{163}
+	return file_wire_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *TruncateNoticeReply) GetReady() bool {
@@ -14778,7 +15411,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[164]
+	mi := &file_wire_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14790,7 +15423,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[164]
+	mi := &file_wire_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14825,6 +15458,66 @@ func (x *ParentsReply_Link) GetName() []byte {
 		return x.Name
 	}
 	return nil
+}
+
+type SnapshotRequest_Cut struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Epoch         uint32                   `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Part          SnapshotRequest_Cut_Part `protobuf:"varint,2,opt,name=part,proto3,enum=strake.wire.SnapshotRequest_Cut_Part" json:"part,omitempty"`
+	Transno       uint64                   `protobuf:"varint,3,opt,name=transno,proto3" json:"transno,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotRequest_Cut) Reset() {
+	*x = SnapshotRequest_Cut{}
+	mi := &file_wire_proto_msgTypes[171]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotRequest_Cut) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotRequest_Cut) ProtoMessage() {}
+
+func (x *SnapshotRequest_Cut) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[171]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotRequest_Cut.ProtoReflect.Descriptor instead.
+func (*SnapshotRequest_Cut) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{150, 0}
+}
+
+func (x *SnapshotRequest_Cut) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *SnapshotRequest_Cut) GetPart() SnapshotRequest_Cut_Part {
+	if x != nil {
+		return x.Part
+	}
+	return SnapshotRequest_Cut_CONFIRMED
+}
+
+func (x *SnapshotRequest_Cut) GetTransno() uint64 {
+	if x != nil {
+		return x.Transno
+	}
+	return 0
 }
 
 var File_wire_proto protoreflect.FileDescriptor
@@ -16034,7 +16727,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x05ctime\x18\v \x01(\x12R\x05ctime\"8\n" +
 	"\x0eDestroyRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x10\n" +
-	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xab\x05\n" +
+	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xef\x05\n" +
 	"\vHealRequest\x121\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x1d.strake.wire.HealRequest.VerbR\x04verb\x12+\n" +
 	"\x06object\x18\x02 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
@@ -16053,7 +16746,8 @@ const file_wire_proto_rawDesc = "" +
 	"\buncached\x18\r \x01(\bR\buncached\x124\n" +
 	"\tplacement\x18\x0e \x01(\v2\x16.strake.wire.PlacementR\tplacement\x12\x14\n" +
 	"\x05share\x18\x0f \x01(\bR\x05share\x120\n" +
-	"\x06source\x18\x10 \x01(\v2\x18.strake.wire.FetchSourceR\x06source\"\xbf\x01\n" +
+	"\x06source\x18\x10 \x01(\v2\x18.strake.wire.FetchSourceR\x06source\x125\n" +
+	"\ahistory\x18\x11 \x01(\v2\x1b.strake.wire.HistoryRequestR\ahistory\"\xcc\x01\n" +
 	"\x04Verb\x12\t\n" +
 	"\x05STATE\x10\x00\x12\n" +
 	"\n" +
@@ -16074,11 +16768,70 @@ const file_wire_proto_rawDesc = "" +
 	"\x06ACCEPT\x10\v\x12\v\n" +
 	"\aDECLINE\x10\f\x12\x13\n" +
 	"\x0fDIGEST_OUTDATED\x10\r\x12\t\n" +
-	"\x05FETCH\x10\x0e\"f\n" +
+	"\x05FETCH\x10\x0e\x12\v\n" +
+	"\aHISTORY\x10\x0f\"\xb6\x02\n" +
+	"\x0eHistoryRequest\x124\n" +
+	"\x04verb\x18\x01 \x01(\x0e2 .strake.wire.HistoryRequest.VerbR\x04verb\x12\x16\n" +
+	"\x06epochs\x18\x02 \x03(\rR\x06epochs\x126\n" +
+	"\bversions\x18\x03 \x03(\v2\x1a.strake.wire.ObjectVersionR\bversions\x12\x16\n" +
+	"\x06blocks\x18\x04 \x01(\fR\x06blocks\x12\x14\n" +
+	"\x05kinds\x18\x05 \x01(\fR\x05kinds\x12\x1d\n" +
+	"\n" +
+	"keep_older\x18\x06 \x01(\bR\tkeepOlder\"Q\n" +
+	"\x04Verb\x12\f\n" +
+	"\bDESCRIBE\x10\x00\x12\a\n" +
+	"\x03SET\x10\x01\x12\a\n" +
+	"\x03OWN\x10\x02\x12\n" +
+	"\n" +
+	"\x06DIGEST\x10\x03\x12\b\n" +
+	"\x04READ\x10\x04\x12\t\n" +
+	"\x05WRITE\x10\x05\x12\b\n" +
+	"\x04DROP\x10\x06\"\xb7\x01\n" +
+	"\rObjectVersion\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\rR\x05epoch\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
+	"\x06blocks\x18\x03 \x01(\x04R\x06blocks\x12\x1b\n" +
+	"\tmtime_sec\x18\x04 \x01(\x12R\bmtimeSec\x12\x1d\n" +
+	"\n" +
+	"mtime_nsec\x18\x05 \x01(\rR\tmtimeNsec\x12\x14\n" +
+	"\x05sound\x18\x06 \x01(\bR\x05sound\x12\x12\n" +
+	"\x04late\x18\a \x01(\bR\x04late\"\x9b\x03\n" +
+	"\x0fSnapshotRequest\x125\n" +
+	"\x04verb\x18\x01 \x01(\x0e2!.strake.wire.SnapshotRequest.VerbR\x04verb\x12\x16\n" +
+	"\x06serial\x18\x02 \x01(\x04R\x06serial\x124\n" +
+	"\x04cuts\x18\x03 \x03(\v2 .strake.wire.SnapshotRequest.CutR\x04cuts\x12\x1f\n" +
+	"\vkeep_others\x18\x04 \x01(\bR\n" +
+	"keepOthers\x12\x14\n" +
+	"\x05epoch\x18\x05 \x01(\rR\x05epoch\x1a\xa0\x01\n" +
+	"\x03Cut\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\rR\x05epoch\x129\n" +
+	"\x04part\x18\x02 \x01(\x0e2%.strake.wire.SnapshotRequest.Cut.PartR\x04part\x12\x18\n" +
+	"\atransno\x18\x03 \x01(\x04R\atransno\".\n" +
+	"\x04Part\x12\r\n" +
+	"\tCONFIRMED\x10\x00\x12\n" +
+	"\n" +
+	"\x06MISSED\x10\x01\x12\v\n" +
+	"\aEARLIER\x10\x02\")\n" +
+	"\x04Verb\x12\n" +
+	"\n" +
+	"\x06FOLLOW\x10\x00\x12\b\n" +
+	"\x04HOLD\x10\x01\x12\v\n" +
+	"\aRELEASE\x10\x02\"W\n" +
+	"\rSnapshotReply\x12\x18\n" +
+	"\ahighest\x18\x01 \x01(\rR\ahighest\x12\x16\n" +
+	"\x06epochs\x18\x02 \x03(\rR\x06epochs\x12\x14\n" +
+	"\x05bytes\x18\x03 \x03(\x12R\x05bytes\"|\n" +
+	"\x13SnapshotDiffRequest\x12+\n" +
+	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
+	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
+	"\x03oid\x18\x03 \x01(\rR\x03oid\x12\x14\n" +
+	"\x05query\x18\x04 \x01(\fR\x05query\"'\n" +
+	"\x11SnapshotDiffReply\x12\x12\n" +
+	"\x04page\x18\x01 \x01(\fR\x04page\"f\n" +
 	"\vFetchSource\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\fR\x06target\x12+\n" +
 	"\x06object\x18\x02 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
-	"\x04hold\x18\x03 \x01(\x06R\x04hold\"\xc7\x06\n" +
+	"\x04hold\x18\x03 \x01(\x06R\x04hold\"\x91\a\n" +
 	"\tHealReply\x12\x1e\n" +
 	"\n" +
 	"recovering\x18\x01 \x01(\bR\n" +
@@ -16117,7 +16870,9 @@ const file_wire_proto_rawDesc = "" +
 	"\afetched\x18\x1b \x01(\rR\afetched\x12\x1f\n" +
 	"\vfetch_error\x18\x1c \x01(\fR\n" +
 	"fetchError\x12 \n" +
-	"\vunreachable\x18\x1d \x01(\bR\vunreachableJ\x04\b\x18\x10\x19\"H\n" +
+	"\vunreachable\x18\x1d \x01(\bR\vunreachable\x126\n" +
+	"\bversions\x18\x1e \x03(\v2\x1a.strake.wire.ObjectVersionR\bversions\x12\x10\n" +
+	"\x03own\x18\x1f \x03(\fR\x03ownJ\x04\b\x18\x10\x19\"H\n" +
 	"\fFenceRefusal\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x14\n" +
@@ -16220,317 +16975,335 @@ func file_wire_proto_rawDescGZIP() []byte {
 	return file_wire_proto_rawDescData
 }
 
-var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 165)
+var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 172)
 var file_wire_proto_goTypes = []any{
-	(ConnectReply_Verdict)(0),    // 0: strake.wire.ConnectReply.Verdict
-	(MirrorRequest_Verb)(0),      // 1: strake.wire.MirrorRequest.Verb
-	(HealRequest_Verb)(0),        // 2: strake.wire.HealRequest.Verb
-	(*Empty)(nil),                // 3: strake.wire.Empty
-	(*ErrorReply)(nil),           // 4: strake.wire.ErrorReply
-	(*Caller)(nil),               // 5: strake.wire.Caller
-	(*Attr)(nil),                 // 6: strake.wire.Attr
-	(*ConnectRequest)(nil),       // 7: strake.wire.ConnectRequest
-	(*Position)(nil),             // 8: strake.wire.Position
-	(*Proof)(nil),                // 9: strake.wire.Proof
-	(*ProveRequest)(nil),         // 10: strake.wire.ProveRequest
-	(*OutdatedObject)(nil),       // 11: strake.wire.OutdatedObject
-	(*ProveReply)(nil),           // 12: strake.wire.ProveReply
-	(*ConnectReply)(nil),         // 13: strake.wire.ConnectReply
-	(*ReplayRequest)(nil),        // 14: strake.wire.ReplayRequest
-	(*ReplayDoneRequest)(nil),    // 15: strake.wire.ReplayDoneRequest
-	(*InspectRequest)(nil),       // 16: strake.wire.InspectRequest
-	(*DamagedRange)(nil),         // 17: strake.wire.DamagedRange
-	(*InspectReply)(nil),         // 18: strake.wire.InspectReply
-	(*Problem)(nil),              // 19: strake.wire.Problem
-	(*RepairRequest)(nil),        // 20: strake.wire.RepairRequest
-	(*RepairReply)(nil),          // 21: strake.wire.RepairReply
-	(*StatfsRequest)(nil),        // 22: strake.wire.StatfsRequest
-	(*OstPoll)(nil),              // 23: strake.wire.OstPoll
-	(*OstPolled)(nil),            // 24: strake.wire.OstPolled
-	(*StatfsReply)(nil),          // 25: strake.wire.StatfsReply
-	(*OstSum)(nil),               // 26: strake.wire.OstSum
-	(*OstSpace)(nil),             // 27: strake.wire.OstSpace
-	(*DamagedRequest)(nil),       // 28: strake.wire.DamagedRequest
-	(*DamagedReply)(nil),         // 29: strake.wire.DamagedReply
-	(*LVB)(nil),                  // 30: strake.wire.LVB
-	(*EnqueueRequest)(nil),       // 31: strake.wire.EnqueueRequest
-	(*EnqueueReply)(nil),         // 32: strake.wire.EnqueueReply
-	(*LockWant)(nil),             // 33: strake.wire.LockWant
-	(*LockGrant)(nil),            // 34: strake.wire.LockGrant
-	(*ConvertRequest)(nil),       // 35: strake.wire.ConvertRequest
-	(*ConvertReply)(nil),         // 36: strake.wire.ConvertReply
-	(*CancelRequest)(nil),        // 37: strake.wire.CancelRequest
-	(*CachedOpen)(nil),           // 38: strake.wire.CachedOpen
-	(*CancelReply)(nil),          // 39: strake.wire.CancelReply
-	(*ProlongRequest)(nil),       // 40: strake.wire.ProlongRequest
-	(*ProlongReply)(nil),         // 41: strake.wire.ProlongReply
-	(*FlockRequest)(nil),         // 42: strake.wire.FlockRequest
-	(*FlockReply)(nil),           // 43: strake.wire.FlockReply
-	(*BlockingAST)(nil),          // 44: strake.wire.BlockingAST
-	(*BlockingBatch)(nil),        // 45: strake.wire.BlockingBatch
-	(*BlockingBatchReply)(nil),   // 46: strake.wire.BlockingBatchReply
-	(*CompletionAST)(nil),        // 47: strake.wire.CompletionAST
-	(*GlimpseAST)(nil),           // 48: strake.wire.GlimpseAST
-	(*GlimpseReply)(nil),         // 49: strake.wire.GlimpseReply
-	(*Target)(nil),               // 50: strake.wire.Target
-	(*Integrity)(nil),            // 51: strake.wire.Integrity
-	(*Damage)(nil),               // 52: strake.wire.Damage
-	(*RegisterRequest)(nil),      // 53: strake.wire.RegisterRequest
-	(*RegisterReply)(nil),        // 54: strake.wire.RegisterReply
-	(*ConfigRequest)(nil),        // 55: strake.wire.ConfigRequest
-	(*Param)(nil),                // 56: strake.wire.Param
-	(*Pool)(nil),                 // 57: strake.wire.Pool
-	(*Config)(nil),               // 58: strake.wire.Config
-	(*OtherKey)(nil),             // 59: strake.wire.OtherKey
-	(*ConfigPage)(nil),           // 60: strake.wire.ConfigPage
-	(*ReportRequest)(nil),        // 61: strake.wire.ReportRequest
-	(*TellRequest)(nil),          // 62: strake.wire.TellRequest
-	(*TellReply)(nil),            // 63: strake.wire.TellReply
-	(*GatherRequest)(nil),        // 64: strake.wire.GatherRequest
-	(*Told)(nil),                 // 65: strake.wire.Told
-	(*GatherReply)(nil),          // 66: strake.wire.GatherReply
-	(*AskRequest)(nil),           // 67: strake.wire.AskRequest
-	(*AskReply)(nil),             // 68: strake.wire.AskReply
-	(*QuotaAsk)(nil),             // 69: strake.wire.QuotaAsk
-	(*QuotaAskReply)(nil),        // 70: strake.wire.QuotaAskReply
-	(*QuotaSlaveRequest)(nil),    // 71: strake.wire.QuotaSlaveRequest
-	(*QuotaID)(nil),              // 72: strake.wire.QuotaID
-	(*QuotaShare)(nil),           // 73: strake.wire.QuotaShare
-	(*QuotaSlaveReply)(nil),      // 74: strake.wire.QuotaSlaveReply
-	(*QuotaRecall)(nil),          // 75: strake.wire.QuotaRecall
-	(*QuotaLimits)(nil),          // 76: strake.wire.QuotaLimits
-	(*QuotactlRequest)(nil),      // 77: strake.wire.QuotactlRequest
-	(*QuotactlReply)(nil),        // 78: strake.wire.QuotactlReply
-	(*QuotaReport)(nil),          // 79: strake.wire.QuotaReport
-	(*QuotaTarget)(nil),          // 80: strake.wire.QuotaTarget
-	(*LookupRequest)(nil),        // 81: strake.wire.LookupRequest
-	(*Data)(nil),                 // 82: strake.wire.Data
-	(*EntryReply)(nil),           // 83: strake.wire.EntryReply
-	(*GetattrRequest)(nil),       // 84: strake.wire.GetattrRequest
-	(*OpenRequest)(nil),          // 85: strake.wire.OpenRequest
-	(*OpenAheadRequest)(nil),     // 86: strake.wire.OpenAheadRequest
-	(*AheadFile)(nil),            // 87: strake.wire.AheadFile
-	(*OpenAheadReply)(nil),       // 88: strake.wire.OpenAheadReply
-	(*CreateRequest)(nil),        // 89: strake.wire.CreateRequest
-	(*LinkRequest)(nil),          // 90: strake.wire.LinkRequest
-	(*UnlinkRequest)(nil),        // 91: strake.wire.UnlinkRequest
-	(*Remover)(nil),              // 92: strake.wire.Remover
-	(*UnlinkReply)(nil),          // 93: strake.wire.UnlinkReply
-	(*RenameRequest)(nil),        // 94: strake.wire.RenameRequest
-	(*RenameReply)(nil),          // 95: strake.wire.RenameReply
-	(*SetattrRequest)(nil),       // 96: strake.wire.SetattrRequest
-	(*ReaddirRequest)(nil),       // 97: strake.wire.ReaddirRequest
-	(*ReaddirReply)(nil),         // 98: strake.wire.ReaddirReply
-	(*Dirent)(nil),               // 99: strake.wire.Dirent
-	(*XattrRequest)(nil),         // 100: strake.wire.XattrRequest
-	(*XattrReply)(nil),           // 101: strake.wire.XattrReply
-	(*ReadDataRequest)(nil),      // 102: strake.wire.ReadDataRequest
-	(*ReadDataReply)(nil),        // 103: strake.wire.ReadDataReply
-	(*DataExtent)(nil),           // 104: strake.wire.DataExtent
-	(*SizeReport)(nil),           // 105: strake.wire.SizeReport
-	(*CloseRequest)(nil),         // 106: strake.wire.CloseRequest
-	(*ReportSizesRequest)(nil),   // 107: strake.wire.ReportSizesRequest
-	(*ReportReply)(nil),          // 108: strake.wire.ReportReply
-	(*ReopenRequest)(nil),        // 109: strake.wire.ReopenRequest
-	(*Reopen)(nil),               // 110: strake.wire.Reopen
-	(*ChangelogRequest)(nil),     // 111: strake.wire.ChangelogRequest
-	(*ChangelogReply)(nil),       // 112: strake.wire.ChangelogReply
-	(*ReopenReply)(nil),          // 113: strake.wire.ReopenReply
-	(*SyncRequest)(nil),          // 114: strake.wire.SyncRequest
-	(*SeqReply)(nil),             // 115: strake.wire.SeqReply
-	(*PathRequest)(nil),          // 116: strake.wire.PathRequest
-	(*PathReply)(nil),            // 117: strake.wire.PathReply
-	(*LayoutRequest)(nil),        // 118: strake.wire.LayoutRequest
-	(*LayoutIntentRequest)(nil),  // 119: strake.wire.LayoutIntentRequest
-	(*LayoutEditRequest)(nil),    // 120: strake.wire.LayoutEditRequest
-	(*SwapLayoutsRequest)(nil),   // 121: strake.wire.SwapLayoutsRequest
-	(*ParentsReply)(nil),         // 122: strake.wire.ParentsReply
-	(*PermitRequest)(nil),        // 123: strake.wire.PermitRequest
-	(*PermitReply)(nil),          // 124: strake.wire.PermitReply
-	(*ReissueRequest)(nil),       // 125: strake.wire.ReissueRequest
-	(*ReissueReply)(nil),         // 126: strake.wire.ReissueReply
-	(*Ticket)(nil),               // 127: strake.wire.Ticket
-	(*FailCopyRequest)(nil),      // 128: strake.wire.FailCopyRequest
-	(*FailCopyReply)(nil),        // 129: strake.wire.FailCopyReply
-	(*MirrorRequest)(nil),        // 130: strake.wire.MirrorRequest
-	(*MirrorReply)(nil),          // 131: strake.wire.MirrorReply
-	(*MirrorDifference)(nil),     // 132: strake.wire.MirrorDifference
-	(*Object)(nil),               // 133: strake.wire.Object
-	(*ReadRequest)(nil),          // 134: strake.wire.ReadRequest
-	(*ReadReply)(nil),            // 135: strake.wire.ReadReply
-	(*WriteRequest)(nil),         // 136: strake.wire.WriteRequest
-	(*ObjectReply)(nil),          // 137: strake.wire.ObjectReply
-	(*PunchRequest)(nil),         // 138: strake.wire.PunchRequest
-	(*FallocateRequest)(nil),     // 139: strake.wire.FallocateRequest
-	(*SeekRequest)(nil),          // 140: strake.wire.SeekRequest
-	(*GlimpseRequest)(nil),       // 141: strake.wire.GlimpseRequest
-	(*AdviseRequest)(nil),        // 142: strake.wire.AdviseRequest
-	(*ObjectSyncRequest)(nil),    // 143: strake.wire.ObjectSyncRequest
-	(*ObjectSetattrRequest)(nil), // 144: strake.wire.ObjectSetattrRequest
-	(*PrecreateRequest)(nil),     // 145: strake.wire.PrecreateRequest
-	(*PrecreateReply)(nil),       // 146: strake.wire.PrecreateReply
-	(*ListedObject)(nil),         // 147: strake.wire.ListedObject
-	(*Placement)(nil),            // 148: strake.wire.Placement
-	(*DestroyRequest)(nil),       // 149: strake.wire.DestroyRequest
-	(*HealRequest)(nil),          // 150: strake.wire.HealRequest
-	(*FetchSource)(nil),          // 151: strake.wire.FetchSource
-	(*HealReply)(nil),            // 152: strake.wire.HealReply
-	(*FenceRefusal)(nil),         // 153: strake.wire.FenceRefusal
-	(*TrashRequest)(nil),         // 154: strake.wire.TrashRequest
-	(*TrashReply)(nil),           // 155: strake.wire.TrashReply
-	(*ReclaimRequest)(nil),       // 156: strake.wire.ReclaimRequest
-	(*DelegateRequest)(nil),      // 157: strake.wire.DelegateRequest
-	(*QuotaOwner)(nil),           // 158: strake.wire.QuotaOwner
-	(*DelegateReply)(nil),        // 159: strake.wire.DelegateReply
-	(*BatchRequest)(nil),         // 160: strake.wire.BatchRequest
-	(*Change)(nil),               // 161: strake.wire.Change
-	(*BatchReply)(nil),           // 162: strake.wire.BatchReply
-	(*RecallRequest)(nil),        // 163: strake.wire.RecallRequest
-	(*RecallReply)(nil),          // 164: strake.wire.RecallReply
-	(*TruncateNotice)(nil),       // 165: strake.wire.TruncateNotice
-	(*TruncateNoticeReply)(nil),  // 166: strake.wire.TruncateNoticeReply
-	(*ParentsReply_Link)(nil),    // 167: strake.wire.ParentsReply.Link
+	(ConnectReply_Verdict)(0),     // 0: strake.wire.ConnectReply.Verdict
+	(MirrorRequest_Verb)(0),       // 1: strake.wire.MirrorRequest.Verb
+	(HealRequest_Verb)(0),         // 2: strake.wire.HealRequest.Verb
+	(HistoryRequest_Verb)(0),      // 3: strake.wire.HistoryRequest.Verb
+	(SnapshotRequest_Verb)(0),     // 4: strake.wire.SnapshotRequest.Verb
+	(SnapshotRequest_Cut_Part)(0), // 5: strake.wire.SnapshotRequest.Cut.Part
+	(*Empty)(nil),                 // 6: strake.wire.Empty
+	(*ErrorReply)(nil),            // 7: strake.wire.ErrorReply
+	(*Caller)(nil),                // 8: strake.wire.Caller
+	(*Attr)(nil),                  // 9: strake.wire.Attr
+	(*ConnectRequest)(nil),        // 10: strake.wire.ConnectRequest
+	(*Position)(nil),              // 11: strake.wire.Position
+	(*Proof)(nil),                 // 12: strake.wire.Proof
+	(*ProveRequest)(nil),          // 13: strake.wire.ProveRequest
+	(*OutdatedObject)(nil),        // 14: strake.wire.OutdatedObject
+	(*ProveReply)(nil),            // 15: strake.wire.ProveReply
+	(*ConnectReply)(nil),          // 16: strake.wire.ConnectReply
+	(*ReplayRequest)(nil),         // 17: strake.wire.ReplayRequest
+	(*ReplayDoneRequest)(nil),     // 18: strake.wire.ReplayDoneRequest
+	(*InspectRequest)(nil),        // 19: strake.wire.InspectRequest
+	(*DamagedRange)(nil),          // 20: strake.wire.DamagedRange
+	(*InspectReply)(nil),          // 21: strake.wire.InspectReply
+	(*Problem)(nil),               // 22: strake.wire.Problem
+	(*RepairRequest)(nil),         // 23: strake.wire.RepairRequest
+	(*RepairReply)(nil),           // 24: strake.wire.RepairReply
+	(*StatfsRequest)(nil),         // 25: strake.wire.StatfsRequest
+	(*OstPoll)(nil),               // 26: strake.wire.OstPoll
+	(*OstPolled)(nil),             // 27: strake.wire.OstPolled
+	(*StatfsReply)(nil),           // 28: strake.wire.StatfsReply
+	(*OstSum)(nil),                // 29: strake.wire.OstSum
+	(*OstSpace)(nil),              // 30: strake.wire.OstSpace
+	(*DamagedRequest)(nil),        // 31: strake.wire.DamagedRequest
+	(*DamagedReply)(nil),          // 32: strake.wire.DamagedReply
+	(*LVB)(nil),                   // 33: strake.wire.LVB
+	(*EnqueueRequest)(nil),        // 34: strake.wire.EnqueueRequest
+	(*EnqueueReply)(nil),          // 35: strake.wire.EnqueueReply
+	(*LockWant)(nil),              // 36: strake.wire.LockWant
+	(*LockGrant)(nil),             // 37: strake.wire.LockGrant
+	(*ConvertRequest)(nil),        // 38: strake.wire.ConvertRequest
+	(*ConvertReply)(nil),          // 39: strake.wire.ConvertReply
+	(*CancelRequest)(nil),         // 40: strake.wire.CancelRequest
+	(*CachedOpen)(nil),            // 41: strake.wire.CachedOpen
+	(*CancelReply)(nil),           // 42: strake.wire.CancelReply
+	(*ProlongRequest)(nil),        // 43: strake.wire.ProlongRequest
+	(*ProlongReply)(nil),          // 44: strake.wire.ProlongReply
+	(*FlockRequest)(nil),          // 45: strake.wire.FlockRequest
+	(*FlockReply)(nil),            // 46: strake.wire.FlockReply
+	(*BlockingAST)(nil),           // 47: strake.wire.BlockingAST
+	(*BlockingBatch)(nil),         // 48: strake.wire.BlockingBatch
+	(*BlockingBatchReply)(nil),    // 49: strake.wire.BlockingBatchReply
+	(*CompletionAST)(nil),         // 50: strake.wire.CompletionAST
+	(*GlimpseAST)(nil),            // 51: strake.wire.GlimpseAST
+	(*GlimpseReply)(nil),          // 52: strake.wire.GlimpseReply
+	(*Target)(nil),                // 53: strake.wire.Target
+	(*Integrity)(nil),             // 54: strake.wire.Integrity
+	(*Damage)(nil),                // 55: strake.wire.Damage
+	(*RegisterRequest)(nil),       // 56: strake.wire.RegisterRequest
+	(*RegisterReply)(nil),         // 57: strake.wire.RegisterReply
+	(*ConfigRequest)(nil),         // 58: strake.wire.ConfigRequest
+	(*Param)(nil),                 // 59: strake.wire.Param
+	(*Pool)(nil),                  // 60: strake.wire.Pool
+	(*Config)(nil),                // 61: strake.wire.Config
+	(*OtherKey)(nil),              // 62: strake.wire.OtherKey
+	(*ConfigPage)(nil),            // 63: strake.wire.ConfigPage
+	(*ReportRequest)(nil),         // 64: strake.wire.ReportRequest
+	(*TellRequest)(nil),           // 65: strake.wire.TellRequest
+	(*TellReply)(nil),             // 66: strake.wire.TellReply
+	(*GatherRequest)(nil),         // 67: strake.wire.GatherRequest
+	(*Told)(nil),                  // 68: strake.wire.Told
+	(*GatherReply)(nil),           // 69: strake.wire.GatherReply
+	(*AskRequest)(nil),            // 70: strake.wire.AskRequest
+	(*AskReply)(nil),              // 71: strake.wire.AskReply
+	(*QuotaAsk)(nil),              // 72: strake.wire.QuotaAsk
+	(*QuotaAskReply)(nil),         // 73: strake.wire.QuotaAskReply
+	(*QuotaSlaveRequest)(nil),     // 74: strake.wire.QuotaSlaveRequest
+	(*QuotaID)(nil),               // 75: strake.wire.QuotaID
+	(*QuotaShare)(nil),            // 76: strake.wire.QuotaShare
+	(*QuotaSlaveReply)(nil),       // 77: strake.wire.QuotaSlaveReply
+	(*QuotaRecall)(nil),           // 78: strake.wire.QuotaRecall
+	(*QuotaLimits)(nil),           // 79: strake.wire.QuotaLimits
+	(*QuotactlRequest)(nil),       // 80: strake.wire.QuotactlRequest
+	(*QuotactlReply)(nil),         // 81: strake.wire.QuotactlReply
+	(*QuotaReport)(nil),           // 82: strake.wire.QuotaReport
+	(*QuotaTarget)(nil),           // 83: strake.wire.QuotaTarget
+	(*LookupRequest)(nil),         // 84: strake.wire.LookupRequest
+	(*Data)(nil),                  // 85: strake.wire.Data
+	(*EntryReply)(nil),            // 86: strake.wire.EntryReply
+	(*GetattrRequest)(nil),        // 87: strake.wire.GetattrRequest
+	(*OpenRequest)(nil),           // 88: strake.wire.OpenRequest
+	(*OpenAheadRequest)(nil),      // 89: strake.wire.OpenAheadRequest
+	(*AheadFile)(nil),             // 90: strake.wire.AheadFile
+	(*OpenAheadReply)(nil),        // 91: strake.wire.OpenAheadReply
+	(*CreateRequest)(nil),         // 92: strake.wire.CreateRequest
+	(*LinkRequest)(nil),           // 93: strake.wire.LinkRequest
+	(*UnlinkRequest)(nil),         // 94: strake.wire.UnlinkRequest
+	(*Remover)(nil),               // 95: strake.wire.Remover
+	(*UnlinkReply)(nil),           // 96: strake.wire.UnlinkReply
+	(*RenameRequest)(nil),         // 97: strake.wire.RenameRequest
+	(*RenameReply)(nil),           // 98: strake.wire.RenameReply
+	(*SetattrRequest)(nil),        // 99: strake.wire.SetattrRequest
+	(*ReaddirRequest)(nil),        // 100: strake.wire.ReaddirRequest
+	(*ReaddirReply)(nil),          // 101: strake.wire.ReaddirReply
+	(*Dirent)(nil),                // 102: strake.wire.Dirent
+	(*XattrRequest)(nil),          // 103: strake.wire.XattrRequest
+	(*XattrReply)(nil),            // 104: strake.wire.XattrReply
+	(*ReadDataRequest)(nil),       // 105: strake.wire.ReadDataRequest
+	(*ReadDataReply)(nil),         // 106: strake.wire.ReadDataReply
+	(*DataExtent)(nil),            // 107: strake.wire.DataExtent
+	(*SizeReport)(nil),            // 108: strake.wire.SizeReport
+	(*CloseRequest)(nil),          // 109: strake.wire.CloseRequest
+	(*ReportSizesRequest)(nil),    // 110: strake.wire.ReportSizesRequest
+	(*ReportReply)(nil),           // 111: strake.wire.ReportReply
+	(*ReopenRequest)(nil),         // 112: strake.wire.ReopenRequest
+	(*Reopen)(nil),                // 113: strake.wire.Reopen
+	(*ChangelogRequest)(nil),      // 114: strake.wire.ChangelogRequest
+	(*ChangelogReply)(nil),        // 115: strake.wire.ChangelogReply
+	(*ReopenReply)(nil),           // 116: strake.wire.ReopenReply
+	(*SyncRequest)(nil),           // 117: strake.wire.SyncRequest
+	(*SeqReply)(nil),              // 118: strake.wire.SeqReply
+	(*PathRequest)(nil),           // 119: strake.wire.PathRequest
+	(*PathReply)(nil),             // 120: strake.wire.PathReply
+	(*LayoutRequest)(nil),         // 121: strake.wire.LayoutRequest
+	(*LayoutIntentRequest)(nil),   // 122: strake.wire.LayoutIntentRequest
+	(*LayoutEditRequest)(nil),     // 123: strake.wire.LayoutEditRequest
+	(*SwapLayoutsRequest)(nil),    // 124: strake.wire.SwapLayoutsRequest
+	(*ParentsReply)(nil),          // 125: strake.wire.ParentsReply
+	(*PermitRequest)(nil),         // 126: strake.wire.PermitRequest
+	(*PermitReply)(nil),           // 127: strake.wire.PermitReply
+	(*ReissueRequest)(nil),        // 128: strake.wire.ReissueRequest
+	(*ReissueReply)(nil),          // 129: strake.wire.ReissueReply
+	(*Ticket)(nil),                // 130: strake.wire.Ticket
+	(*FailCopyRequest)(nil),       // 131: strake.wire.FailCopyRequest
+	(*FailCopyReply)(nil),         // 132: strake.wire.FailCopyReply
+	(*MirrorRequest)(nil),         // 133: strake.wire.MirrorRequest
+	(*MirrorReply)(nil),           // 134: strake.wire.MirrorReply
+	(*MirrorDifference)(nil),      // 135: strake.wire.MirrorDifference
+	(*Object)(nil),                // 136: strake.wire.Object
+	(*ReadRequest)(nil),           // 137: strake.wire.ReadRequest
+	(*ReadReply)(nil),             // 138: strake.wire.ReadReply
+	(*WriteRequest)(nil),          // 139: strake.wire.WriteRequest
+	(*ObjectReply)(nil),           // 140: strake.wire.ObjectReply
+	(*PunchRequest)(nil),          // 141: strake.wire.PunchRequest
+	(*FallocateRequest)(nil),      // 142: strake.wire.FallocateRequest
+	(*SeekRequest)(nil),           // 143: strake.wire.SeekRequest
+	(*GlimpseRequest)(nil),        // 144: strake.wire.GlimpseRequest
+	(*AdviseRequest)(nil),         // 145: strake.wire.AdviseRequest
+	(*ObjectSyncRequest)(nil),     // 146: strake.wire.ObjectSyncRequest
+	(*ObjectSetattrRequest)(nil),  // 147: strake.wire.ObjectSetattrRequest
+	(*PrecreateRequest)(nil),      // 148: strake.wire.PrecreateRequest
+	(*PrecreateReply)(nil),        // 149: strake.wire.PrecreateReply
+	(*ListedObject)(nil),          // 150: strake.wire.ListedObject
+	(*Placement)(nil),             // 151: strake.wire.Placement
+	(*DestroyRequest)(nil),        // 152: strake.wire.DestroyRequest
+	(*HealRequest)(nil),           // 153: strake.wire.HealRequest
+	(*HistoryRequest)(nil),        // 154: strake.wire.HistoryRequest
+	(*ObjectVersion)(nil),         // 155: strake.wire.ObjectVersion
+	(*SnapshotRequest)(nil),       // 156: strake.wire.SnapshotRequest
+	(*SnapshotReply)(nil),         // 157: strake.wire.SnapshotReply
+	(*SnapshotDiffRequest)(nil),   // 158: strake.wire.SnapshotDiffRequest
+	(*SnapshotDiffReply)(nil),     // 159: strake.wire.SnapshotDiffReply
+	(*FetchSource)(nil),           // 160: strake.wire.FetchSource
+	(*HealReply)(nil),             // 161: strake.wire.HealReply
+	(*FenceRefusal)(nil),          // 162: strake.wire.FenceRefusal
+	(*TrashRequest)(nil),          // 163: strake.wire.TrashRequest
+	(*TrashReply)(nil),            // 164: strake.wire.TrashReply
+	(*ReclaimRequest)(nil),        // 165: strake.wire.ReclaimRequest
+	(*DelegateRequest)(nil),       // 166: strake.wire.DelegateRequest
+	(*QuotaOwner)(nil),            // 167: strake.wire.QuotaOwner
+	(*DelegateReply)(nil),         // 168: strake.wire.DelegateReply
+	(*BatchRequest)(nil),          // 169: strake.wire.BatchRequest
+	(*Change)(nil),                // 170: strake.wire.Change
+	(*BatchReply)(nil),            // 171: strake.wire.BatchReply
+	(*RecallRequest)(nil),         // 172: strake.wire.RecallRequest
+	(*RecallReply)(nil),           // 173: strake.wire.RecallReply
+	(*TruncateNotice)(nil),        // 174: strake.wire.TruncateNotice
+	(*TruncateNoticeReply)(nil),   // 175: strake.wire.TruncateNoticeReply
+	(*ParentsReply_Link)(nil),     // 176: strake.wire.ParentsReply.Link
+	(*SnapshotRequest_Cut)(nil),   // 177: strake.wire.SnapshotRequest.Cut
 }
 var file_wire_proto_depIdxs = []int32{
-	9,   // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
-	8,   // 1: strake.wire.Proof.mdt:type_name -> strake.wire.Position
-	8,   // 2: strake.wire.Proof.ost:type_name -> strake.wire.Position
-	8,   // 3: strake.wire.Proof.reached:type_name -> strake.wire.Position
-	8,   // 4: strake.wire.Proof.missed:type_name -> strake.wire.Position
-	8,   // 5: strake.wire.ProveRequest.mdt:type_name -> strake.wire.Position
-	8,   // 6: strake.wire.ProveRequest.ost:type_name -> strake.wire.Position
-	11,  // 7: strake.wire.ProveRequest.outdated:type_name -> strake.wire.OutdatedObject
-	133, // 8: strake.wire.OutdatedObject.object:type_name -> strake.wire.Object
-	8,   // 9: strake.wire.ProveReply.ost:type_name -> strake.wire.Position
+	12,  // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
+	11,  // 1: strake.wire.Proof.mdt:type_name -> strake.wire.Position
+	11,  // 2: strake.wire.Proof.ost:type_name -> strake.wire.Position
+	11,  // 3: strake.wire.Proof.reached:type_name -> strake.wire.Position
+	11,  // 4: strake.wire.Proof.missed:type_name -> strake.wire.Position
+	11,  // 5: strake.wire.ProveRequest.mdt:type_name -> strake.wire.Position
+	11,  // 6: strake.wire.ProveRequest.ost:type_name -> strake.wire.Position
+	14,  // 7: strake.wire.ProveRequest.outdated:type_name -> strake.wire.OutdatedObject
+	136, // 8: strake.wire.OutdatedObject.object:type_name -> strake.wire.Object
+	11,  // 9: strake.wire.ProveReply.ost:type_name -> strake.wire.Position
 	0,   // 10: strake.wire.ConnectReply.verdict:type_name -> strake.wire.ConnectReply.Verdict
-	8,   // 11: strake.wire.ConnectReply.challenge:type_name -> strake.wire.Position
-	17,  // 12: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
-	133, // 13: strake.wire.Problem.object:type_name -> strake.wire.Object
-	19,  // 14: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
-	23,  // 15: strake.wire.StatfsRequest.polls:type_name -> strake.wire.OstPoll
-	10,  // 16: strake.wire.OstPoll.prove:type_name -> strake.wire.ProveRequest
-	25,  // 17: strake.wire.OstPolled.space:type_name -> strake.wire.StatfsReply
-	12,  // 18: strake.wire.OstPolled.prove:type_name -> strake.wire.ProveReply
-	26,  // 19: strake.wire.StatfsReply.ost_sum:type_name -> strake.wire.OstSum
-	27,  // 20: strake.wire.StatfsReply.osts:type_name -> strake.wire.OstSpace
-	24,  // 21: strake.wire.StatfsReply.polled:type_name -> strake.wire.OstPolled
-	25,  // 22: strake.wire.OstSum.space:type_name -> strake.wire.StatfsReply
-	25,  // 23: strake.wire.OstSpace.space:type_name -> strake.wire.StatfsReply
-	35,  // 24: strake.wire.CancelRequest.converts:type_name -> strake.wire.ConvertRequest
-	38,  // 25: strake.wire.CancelRequest.closes:type_name -> strake.wire.CachedOpen
-	44,  // 26: strake.wire.BlockingBatch.asts:type_name -> strake.wire.BlockingAST
-	30,  // 27: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
-	25,  // 28: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
-	51,  // 29: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
-	52,  // 30: strake.wire.Integrity.found:type_name -> strake.wire.Damage
-	50,  // 31: strake.wire.Config.targets:type_name -> strake.wire.Target
-	56,  // 32: strake.wire.Config.params:type_name -> strake.wire.Param
-	57,  // 33: strake.wire.Config.pools:type_name -> strake.wire.Pool
-	59,  // 34: strake.wire.Config.other_keys:type_name -> strake.wire.OtherKey
-	60,  // 35: strake.wire.Config.page:type_name -> strake.wire.ConfigPage
-	50,  // 36: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
-	65,  // 37: strake.wire.GatherReply.told:type_name -> strake.wire.Told
-	73,  // 38: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
-	72,  // 39: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
-	72,  // 40: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
-	72,  // 41: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
-	73,  // 42: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
-	72,  // 43: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
-	5,   // 44: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
-	76,  // 45: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
-	79,  // 46: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
-	76,  // 47: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
-	80,  // 48: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
-	5,   // 49: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
-	33,  // 50: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
-	6,   // 51: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
-	6,   // 52: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
-	82,  // 53: strake.wire.EntryReply.data:type_name -> strake.wire.Data
-	34,  // 54: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
-	5,   // 55: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
-	33,  // 56: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
-	5,   // 57: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
-	33,  // 58: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
-	5,   // 59: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
-	87,  // 60: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
-	5,   // 61: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
-	33,  // 62: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
-	5,   // 63: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
-	5,   // 64: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
-	92,  // 65: strake.wire.UnlinkRequest.remover:type_name -> strake.wire.Remover
-	6,   // 66: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
-	6,   // 67: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
-	5,   // 68: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
-	92,  // 69: strake.wire.RenameRequest.remover:type_name -> strake.wire.Remover
-	6,   // 70: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
-	6,   // 71: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
-	6,   // 72: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
-	6,   // 73: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
-	5,   // 74: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
-	6,   // 75: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
-	33,  // 76: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
-	5,   // 77: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
-	33,  // 78: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
-	33,  // 79: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
-	34,  // 80: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
-	6,   // 81: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
-	34,  // 82: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
-	5,   // 83: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
-	33,  // 84: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
-	6,   // 85: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
-	34,  // 86: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
-	5,   // 87: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
-	82,  // 88: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
-	104, // 89: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
-	105, // 90: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
-	105, // 91: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
-	82,  // 92: strake.wire.ReportReply.data:type_name -> strake.wire.Data
-	110, // 93: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
-	5,   // 94: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
-	5,   // 95: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
-	5,   // 96: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
-	33,  // 97: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
-	5,   // 98: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
-	33,  // 99: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
-	5,   // 100: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
-	33,  // 101: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
-	5,   // 102: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
-	33,  // 103: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	167, // 104: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	127, // 105: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
-	5,   // 106: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
+	11,  // 11: strake.wire.ConnectReply.challenge:type_name -> strake.wire.Position
+	20,  // 12: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
+	136, // 13: strake.wire.Problem.object:type_name -> strake.wire.Object
+	22,  // 14: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
+	26,  // 15: strake.wire.StatfsRequest.polls:type_name -> strake.wire.OstPoll
+	13,  // 16: strake.wire.OstPoll.prove:type_name -> strake.wire.ProveRequest
+	28,  // 17: strake.wire.OstPolled.space:type_name -> strake.wire.StatfsReply
+	15,  // 18: strake.wire.OstPolled.prove:type_name -> strake.wire.ProveReply
+	29,  // 19: strake.wire.StatfsReply.ost_sum:type_name -> strake.wire.OstSum
+	30,  // 20: strake.wire.StatfsReply.osts:type_name -> strake.wire.OstSpace
+	27,  // 21: strake.wire.StatfsReply.polled:type_name -> strake.wire.OstPolled
+	28,  // 22: strake.wire.OstSum.space:type_name -> strake.wire.StatfsReply
+	28,  // 23: strake.wire.OstSpace.space:type_name -> strake.wire.StatfsReply
+	38,  // 24: strake.wire.CancelRequest.converts:type_name -> strake.wire.ConvertRequest
+	41,  // 25: strake.wire.CancelRequest.closes:type_name -> strake.wire.CachedOpen
+	47,  // 26: strake.wire.BlockingBatch.asts:type_name -> strake.wire.BlockingAST
+	33,  // 27: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
+	28,  // 28: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
+	54,  // 29: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
+	55,  // 30: strake.wire.Integrity.found:type_name -> strake.wire.Damage
+	53,  // 31: strake.wire.Config.targets:type_name -> strake.wire.Target
+	59,  // 32: strake.wire.Config.params:type_name -> strake.wire.Param
+	60,  // 33: strake.wire.Config.pools:type_name -> strake.wire.Pool
+	62,  // 34: strake.wire.Config.other_keys:type_name -> strake.wire.OtherKey
+	63,  // 35: strake.wire.Config.page:type_name -> strake.wire.ConfigPage
+	53,  // 36: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
+	68,  // 37: strake.wire.GatherReply.told:type_name -> strake.wire.Told
+	76,  // 38: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
+	75,  // 39: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
+	75,  // 40: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
+	75,  // 41: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
+	76,  // 42: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
+	75,  // 43: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
+	8,   // 44: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
+	79,  // 45: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
+	82,  // 46: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
+	79,  // 47: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
+	83,  // 48: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
+	8,   // 49: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
+	36,  // 50: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
+	9,   // 51: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
+	9,   // 52: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
+	85,  // 53: strake.wire.EntryReply.data:type_name -> strake.wire.Data
+	37,  // 54: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
+	8,   // 55: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
+	36,  // 56: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
+	8,   // 57: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
+	36,  // 58: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
+	8,   // 59: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
+	90,  // 60: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
+	8,   // 61: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
+	36,  // 62: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
+	8,   // 63: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
+	8,   // 64: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
+	95,  // 65: strake.wire.UnlinkRequest.remover:type_name -> strake.wire.Remover
+	9,   // 66: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
+	9,   // 67: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
+	8,   // 68: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
+	95,  // 69: strake.wire.RenameRequest.remover:type_name -> strake.wire.Remover
+	9,   // 70: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
+	9,   // 71: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
+	9,   // 72: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
+	9,   // 73: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
+	8,   // 74: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
+	9,   // 75: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
+	36,  // 76: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
+	8,   // 77: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
+	36,  // 78: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
+	36,  // 79: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
+	37,  // 80: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
+	9,   // 81: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
+	37,  // 82: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
+	8,   // 83: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
+	36,  // 84: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
+	9,   // 85: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
+	37,  // 86: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
+	8,   // 87: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
+	85,  // 88: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
+	107, // 89: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
+	108, // 90: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
+	108, // 91: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
+	85,  // 92: strake.wire.ReportReply.data:type_name -> strake.wire.Data
+	113, // 93: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
+	8,   // 94: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
+	8,   // 95: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
+	8,   // 96: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
+	36,  // 97: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
+	8,   // 98: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
+	36,  // 99: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
+	8,   // 100: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
+	36,  // 101: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
+	8,   // 102: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
+	36,  // 103: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
+	176, // 104: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	130, // 105: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
+	8,   // 106: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
 	1,   // 107: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
-	132, // 108: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
-	133, // 109: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	133, // 110: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	133, // 111: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	133, // 112: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	133, // 113: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	133, // 114: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	133, // 115: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	133, // 116: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	133, // 117: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	147, // 118: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
-	133, // 119: strake.wire.ListedObject.object:type_name -> strake.wire.Object
-	148, // 120: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
+	135, // 108: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
+	136, // 109: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	136, // 110: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	136, // 111: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	136, // 112: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	136, // 113: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	136, // 114: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	136, // 115: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	136, // 116: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	136, // 117: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	150, // 118: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
+	136, // 119: strake.wire.ListedObject.object:type_name -> strake.wire.Object
+	151, // 120: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
 	2,   // 121: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
-	133, // 122: strake.wire.HealRequest.object:type_name -> strake.wire.Object
-	148, // 123: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
-	151, // 124: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
-	133, // 125: strake.wire.FetchSource.object:type_name -> strake.wire.Object
-	153, // 126: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	133, // 127: strake.wire.HealReply.offer:type_name -> strake.wire.Object
-	5,   // 128: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	158, // 129: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	5,   // 130: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	161, // 131: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	6,   // 132: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	133, // [133:133] is the sub-list for method output_type
-	133, // [133:133] is the sub-list for method input_type
-	133, // [133:133] is the sub-list for extension type_name
-	133, // [133:133] is the sub-list for extension extendee
-	0,   // [0:133] is the sub-list for field type_name
+	136, // 122: strake.wire.HealRequest.object:type_name -> strake.wire.Object
+	151, // 123: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
+	160, // 124: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
+	154, // 125: strake.wire.HealRequest.history:type_name -> strake.wire.HistoryRequest
+	3,   // 126: strake.wire.HistoryRequest.verb:type_name -> strake.wire.HistoryRequest.Verb
+	155, // 127: strake.wire.HistoryRequest.versions:type_name -> strake.wire.ObjectVersion
+	4,   // 128: strake.wire.SnapshotRequest.verb:type_name -> strake.wire.SnapshotRequest.Verb
+	177, // 129: strake.wire.SnapshotRequest.cuts:type_name -> strake.wire.SnapshotRequest.Cut
+	8,   // 130: strake.wire.SnapshotDiffRequest.caller:type_name -> strake.wire.Caller
+	136, // 131: strake.wire.FetchSource.object:type_name -> strake.wire.Object
+	162, // 132: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	136, // 133: strake.wire.HealReply.offer:type_name -> strake.wire.Object
+	155, // 134: strake.wire.HealReply.versions:type_name -> strake.wire.ObjectVersion
+	8,   // 135: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	167, // 136: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	8,   // 137: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	170, // 138: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	9,   // 139: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	5,   // 140: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
+	141, // [141:141] is the sub-list for method output_type
+	141, // [141:141] is the sub-list for method input_type
+	141, // [141:141] is the sub-list for extension type_name
+	141, // [141:141] is the sub-list for extension extendee
+	0,   // [0:141] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -16543,8 +17316,8 @@ func file_wire_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   165,
+			NumEnums:      6,
+			NumMessages:   172,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

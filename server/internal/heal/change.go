@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
@@ -92,8 +93,8 @@ func (g *Files) change(ctx context.Context, f fid.FID, reserved []*osp.Allocatio
 		return nil, err
 	}
 	file, err = g.read(&o.Txn, f, &n)
-	// LAYOUT, the first lock, is kept until the commit: no client may use a layout that a crash can lose.
-	o.Locks.ReleaseTo(1)
+	// LAYOUT is kept until the commit: no client may use a layout that a crash can lose.
+	o.Locks.ReleaseRecord()
 	return file, cmp.Or(g.AwaitCommit(f), err)
 }
 
@@ -121,7 +122,7 @@ const (
 func (g *Files) lock(ctx context.Context, o *mdop.Op, f fid.FID, scope lockScope, n *record.Inode) (*File, error) {
 	err := o.Admit(ctx, mdop.Reserve)
 	if err == nil && scope == recallLayouts {
-		err = o.Locks.Await(ctx, f, ldlm.EX, ldlm.Layout)
+		err = recallLayout(ctx, o, f, n)
 	}
 	if err == nil {
 		err = o.Locks.AwaitRecord(ctx, f)
@@ -134,6 +135,30 @@ func (g *Files) lock(ctx context.Context, o *mdop.Op, f fid.FID, scope lockScope
 	}
 	o.Begin()
 	return g.read(&o.Txn, f, n)
+}
+
+// recallLayout takes LAYOUT of f, and of the files of snapshots that have its objects. n is scratch memory.
+func recallLayout(ctx context.Context, o *mdop.Op, f fid.FID, n *record.Inode) error {
+	if err := o.Locks.Await(ctx, f, ldlm.EX, ldlm.Layout); err != nil {
+		return err
+	}
+	var taken []fid.FID
+	for done := new(history.List); ; { // A snapshot may be made during a wait.
+		list := o.Txn.NS.Snapshots.List()
+		if list == done || len(list.All) == 0 || o.Txn.GetOrKeeper(f, n) != nil { // The caller reads n again, and meets the error.
+			return nil
+		}
+		for _, alias := range o.Txn.Retention.Aliases(list, n) {
+			if slices.Contains(taken, alias) {
+				continue
+			}
+			if err := o.Locks.Await(ctx, alias, ldlm.EX, ldlm.Layout); err != nil {
+				return err
+			}
+			taken = append(taken, alias)
+		}
+		done = list
+	}
 }
 
 // putEdited adds the edited layout of file, whose inode is n, to the transaction.
@@ -153,6 +178,9 @@ func putEdited(t *mdd.Txn, n *record.Inode, file *File, was *layout.Layout, rese
 	// Otherwise the first write tells the new objects whose they are.
 	if file.reattaching || (len(added) > 0 && n.State&record.StateChowned != 0) {
 		t.ChownObjects(n, l)
+	}
+	if file.Foreign {
+		t.Retention.Detach(n)
 	}
 	spared := func(s layout.Stripe) bool { return slices.Contains(file.Spared, s) }
 	destroy(t, slices.DeleteFunc(objectsNotIn(was, l), spared))

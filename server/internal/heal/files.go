@@ -119,6 +119,8 @@ type File struct {
 	Token Token
 	// Spared is set by the edit of a Change: objects that leave the layout, and must not be destroyed.
 	Spared []layout.Stripe
+	// Foreign is set by the edit of a Change: the new objects do not have the file's history, so its snapshots are lost.
+	Foreign bool
 
 	readAt time.Time
 	// reattaching lets an edit add objects that were not reserved.
@@ -204,7 +206,7 @@ func (g *Files) read(t *mdd.Txn, f fid.FID, n *record.Inode) (*File, error) {
 
 // readInode reads a regular file into n, and reports whether it is write-pending or needs verification.
 func readInode(t *mdd.Txn, f fid.FID, n *record.Inode) (watched bool, err error) {
-	switch err := t.Get(f, n); {
+	switch err := t.GetOrKeeper(f, n); {
 	case mdd.IsGone(err), err == nil && !n.IsFile():
 		return false, ErrGone
 	case err != nil || !layout.IsMirrored(n.Layout):

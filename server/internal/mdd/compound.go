@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
@@ -22,8 +23,11 @@ func (t *Txn) BeginCompound(by Origin) {
 	t.compound.KV, t.compound.t, t.compound.indexed = t.NS.KV, t, 0
 }
 
-// reader is the store as the transaction sees it.
-func (t *Txn) reader() store.KV {
+// reader is the store as the transaction sees it, for the keys of inode f.
+func (t *Txn) reader(f fid.FID) reader {
+	if f.IsAlias() {
+		return aliases{t}
+	}
 	if t.compound.KV != nil {
 		return &t.compound
 	}

@@ -32,7 +32,7 @@ func (t *Txn) piece(f fid.FID, d *record.Data, piece int) ([]byte, error) {
 	case !d.Pieces.Has(piece):
 		return nil, nil
 	}
-	v, err := t.reader().Get(t.Env, t.NS.Tables.Data, t.PieceKey(f, piece))
+	v, err := t.reader(f).Get(t.Env, t.NS.Tables.Data, t.PieceKey(f, piece))
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return nil, fmt.Errorf("%w: the bytes of %v from %d on are lost", store.ErrDamaged, f, record.PieceStart(piece))

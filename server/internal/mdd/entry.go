@@ -25,7 +25,7 @@ func (t *Txn) entryKey(dir fid.FID, cookie uint64) []byte {
 // EntryAt reads the entry with a cookie, which may be a placeholder without a name; NotExist if there is none.
 func (t *Txn) EntryAt(dir fid.FID, cookie uint64) (d record.Dirent, err error) {
 	key := t.entryKey(dir, cookie)
-	v, err := t.reader().Get(t.Env, t.NS.Tables.Dirent, key)
+	v, err := t.reader(dir).Get(t.Env, t.NS.Tables.Dirent, key)
 	if errors.Is(err, store.ErrNotFound) {
 		return d, status.NotExist
 	}
@@ -129,7 +129,7 @@ func (t *Txn) ReadDir(b *Batch, dir fid.FID, from, to uint64) ([]record.Dirent, 
 		b.fn, b.names = b.visit, make([]byte, 0, BatchSize*attr.NameMax)
 	}
 	b.entries, b.names, b.err, b.gaps = b.entries[:0], b.names[:0], nil, false
-	err := t.reader().Scan(t.Env, t.NS.Tables.Dirent, t.entryKey(dir, from), t.entryKey(dir, to), b.fn)
+	err := t.reader(dir).Scan(t.Env, t.NS.Tables.Dirent, t.entryKey(dir, from), t.entryKey(dir, to), b.fn)
 	if err = cmp.Or(err, b.err); errors.Is(err, store.ErrDamaged) {
 		return t.readAround(b, dir, from, to)
 	}
@@ -178,7 +178,7 @@ func (t *Txn) RemoveEntry(dir fid.FID, d *record.Dirent) {
 
 // LeadsTo reports whether a name leads to f now.
 func (t *Txn) LeadsTo(dir fid.FID, name []byte, f fid.FID) bool {
-	d, _, err := t.Lookup(dir, name)
+	d, _, err := t.Browse(dir, name)
 	return err == nil && d.Child == f
 }
 

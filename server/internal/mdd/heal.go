@@ -76,6 +76,12 @@ func (t *Txn) SetHealEntry(f fid.FID, entry byte) {
 
 // PublishBy has publish publish t.Tx. If that succeeds it tells the LayoutObserver, and enters the charges in the book.
 func (t *Txn) PublishBy(publish func() error) error {
+	list := t.NS.Snapshots.Pin()
+	defer t.NS.Snapshots.Unpin()
+	if err := t.Retention.complete(list); err != nil {
+		return err
+	}
+	t.Retention.reset(t)
 	observed := len(t.layouts) > 0 && t.NS.Layouts != nil
 	if observed {
 		t.NS.Layouts.BeforePublish(t.layouts)
@@ -96,6 +102,7 @@ func (t *Txn) PublishBy(publish func() error) error {
 // AdoptMirror gives the empty file n the layout l, whose objects were a mirror of file from, with that file's size and a copy of its bytes on the
 // MDT. It stores n without a stamp, and leaves n's former objects to the caller.
 func (t *Txn) AdoptMirror(n, from *record.Inode, l *layout.Layout) error {
+	t.Retention.Strip(n)
 	t.SetLayout(n, t.EncodeLayout(l))
 	t.ChownObjects(n, l)
 	n.Size, n.Blocks, n.SizeValid = from.Size, from.Blocks, from.SizeValid && n.SizeValid

@@ -42,7 +42,16 @@ type Gate interface {
 
 // GetUngated is Get without asking the Gate.
 func (t *Txn) GetUngated(f fid.FID, n *record.Inode) error {
-	v, err := t.reader().Get(t.Env, t.NS.Tables.Inode, t.key(f))
+	err := t.GetOrKeeper(f, n)
+	if err == nil && n.IsKeeper() && !t.Repairing {
+		return status.Stale
+	}
+	return err
+}
+
+// GetOrKeeper is GetUngated that also finds keepers, which only those who look after objects may see.
+func (t *Txn) GetOrKeeper(f fid.FID, n *record.Inode) error {
+	v, err := t.reader(f).Get(t.Env, t.NS.Tables.Inode, t.key(f))
 	switch {
 	case err == nil:
 		if err = n.Decode(f, v); err == nil && (n.State&record.StateLost == 0 || t.Repairing) {
@@ -54,6 +63,8 @@ func (t *Txn) GetUngated(f fid.FID, n *record.Inode) error {
 		if err == nil {
 			return fmt.Errorf("mdt: %v: %w", f, ErrLost)
 		}
+	case IsGone(err):
+		return err
 	case !errors.Is(err, store.ErrNotFound):
 		err = fmt.Errorf("mdt: reading inode %v: %w", f, err)
 	default:
@@ -181,6 +192,7 @@ func (t *Txn) SwapLayouts(a, b *record.Inode) error {
 	for _, n := range [...]*record.Inode{a, b} {
 		t.Put(n)
 		t.Log(changelog.Layout, n.FID)
+		t.Retention.swapped = append(t.Retention.swapped, *n)
 	}
 	return nil
 }

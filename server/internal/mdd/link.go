@@ -103,7 +103,7 @@ func (t *Txn) DeleteOrphan(f fid.FID) {
 	t.NS.Orphans.Add(-1)
 }
 
-// Destroy removes an inode: its record, xattrs, data and charge. It logs the end of its objects for the OSTs.
+// Destroy removes an inode: its record, xattrs, data and charge. It logs the end of its objects for the OSTs, or leaves them to a keeper.
 func (t *Txn) Destroy(n *record.Inode) error {
 	t.Untrash(n)
 	t.Died = append(t.Died, n.FID)
@@ -127,13 +127,13 @@ func (t *Txn) Destroy(n *record.Inode) error {
 	case !n.IsFile() || len(n.Layout) == 0:
 	case n.DecodeLayout(&t.tmpl) != nil: // A check finds its objects.
 		t.Indexed.Discard()
+	case t.tmpl.HasObjects():
+		t.Retention.dying = append(t.Retention.dying, *n)
+		n.Layout = nil
+		return nil
 	default:
-		t.NS.Objects.Destroy(t.Tx, t.Env, &t.tmpl)
-		if t.tmpl.HasObjects() {
-			t.SetLayout(n, nil)
-		} else {
-			t.Indexed.noteTemplates(n.FID, n.Layout, nil)
-		}
+		t.Indexed.noteTemplates(n.FID, n.Layout, nil)
 	}
+	t.Retention.forgetHome(n)
 	return nil
 }

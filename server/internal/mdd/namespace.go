@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/server/internal/history"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
@@ -20,6 +21,13 @@ type Tables struct {
 	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects, Heal, Trash store.Table
 
 	OSTIndex, Shapes store.Table
+	// Snapshots is the first of the tables of package history.
+	Snapshots store.Table
+}
+
+// History returns the tables as package history needs them.
+func (t Tables) History() history.Tables {
+	return history.Tables{Inode: t.Inode, Dirent: t.Dirent, Xattr: t.Xattr, Data: t.Data, First: t.Snapshots}
 }
 
 // Objects logs in a transaction what the OSTs have to be told once that is on disk.
@@ -51,6 +59,8 @@ type Namespace struct {
 	Mtimes     MtimeMarks
 	Losses     Losses
 	Trash      TrashBook
+	// Snapshots is empty until its Load, which must precede changes on a store that may have some.
+	Snapshots history.Catalog
 	// Index is absent until its Load, which must precede changes of layouts on a store that may have one.
 	Index *Index
 
@@ -98,8 +108,9 @@ type Txn struct {
 	Env *env.Env
 	Tx  *store.Tx
 	Origin
-	Charges Charges
-	Indexed IndexChanges
+	Charges   Charges
+	Indexed   IndexChanges
+	Retention Retention
 	// Repairing makes Get return the placeholder of a lost inode without an error, and disregard Losses.
 	Repairing bool
 	// Viewer, unless it is nil, decides which inodes of the trash Get finds. Bind clears it.
@@ -140,6 +151,7 @@ func (t *Txn) Bind(ns *Namespace, e *env.Env) {
 	t.Charges.ns = ns
 	t.Charges.e = e
 	t.Charges.tx = nil
+	t.Retention.reset(t)
 }
 
 // Begin starts an empty transaction, and aborts one that was not published.
@@ -149,6 +161,7 @@ func (t *Txn) Begin(by Origin) {
 	t.Origin, t.Tx, t.trashed = by, t.NS.KV.Begin(t.Env), t.trashed[:0]
 	t.Died, t.Removed, t.Rewritten, t.layouts = t.Died[:0], t.Removed[:0], t.Rewritten[:0], t.layouts[:0]
 	t.Indexed.reset()
+	t.Retention.reset(t)
 	t.Charges.tx = t.Tx
 }
 

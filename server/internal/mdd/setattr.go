@@ -144,6 +144,7 @@ func (t *Txn) truncate(n *record.Inode, size uint64) {
 // OpenForWrite stores what an open for writing, or with O_TRUNC, changes in a file, if anything.
 func (t *Txn) OpenForWrite(n *record.Inode, truncate bool) {
 	dirty := n.SizeValid || n.State&record.StateWritten == 0 || t.Replay // An open is replayed only if its first run stored something.
+	dirty = dirty || t.NS.Snapshots.List().Retains()                     // A diff of snapshots finds only the inodes that were put.
 	n.SizeValid = false
 	n.State |= record.StateWritten
 	if truncate {

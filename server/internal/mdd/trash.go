@@ -82,6 +82,11 @@ func (t *Txn) measure(e *record.Trashed, n *record.Inode) {
 	if n.Blocks == 0 || !layout.IsMirrored(n.Layout) || l.Decode(n.Layout) != nil {
 		return
 	}
+	e.OSTBytes = spaceOfCopies(e.OSTBytes, l)
+}
+
+// spaceOfCopies is the space that a file with layout l takes on the OSTs, given that of one copy.
+func spaceOfCopies(bytes uint64, l *layout.Layout) uint64 {
 	var stripes, copies uint64
 	for i := range l.Components {
 		stripes += uint64(len(l.Components[i].Stripes))
@@ -91,7 +96,7 @@ func (t *Txn) measure(e *record.Trashed, n *record.Inode) {
 			copies++
 		}
 	}
-	e.OSTBytes = e.OSTBytes * copies / max(stripes, 1)
+	return bytes * copies / max(stripes, 1)
 }
 
 // Untrash takes n out of the trash, if it is there. The caller gives it a name, makes it an orphan or destroys it.

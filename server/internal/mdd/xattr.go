@@ -89,7 +89,7 @@ func (t *Txn) GetXattr(n *record.Inode, k posix.XattrClass, name []byte) ([]byte
 
 // largeXattr reads a value that an inode has in the xattr table.
 func (t *Txn) largeXattr(f fid.FID, name []byte) ([]byte, error) {
-	v, err := t.NS.KV.Get(t.Env, t.NS.Tables.Xattr, t.XattrKey(f, name))
+	v, err := t.reader(f).Get(t.Env, t.NS.Tables.Xattr, t.XattrKey(f, name))
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, fmt.Errorf("%w: the value of attribute %q of %v is lost", store.ErrDamaged, name, f)
 	}

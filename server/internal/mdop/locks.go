@@ -321,6 +321,9 @@ func (s *LockSet) give(w *want) {
 // Release gives all locks back, last first.
 func (s *LockSet) Release() { s.ReleaseTo(0) }
 
+// ReleaseRecord gives back the two locks of AwaitRecord, which were taken last.
+func (s *LockSet) ReleaseRecord() { s.ReleaseTo(s.held - 2) }
+
 // ReleaseTo gives back all but the first keep locks.
 func (s *LockSet) ReleaseTo(keep int) {
 	for s.held > keep {

@@ -98,6 +98,10 @@ func (w *Writer) Change(ctx context.Context, e *env.Env, c *Change) (Result, err
 	if ob.hasApplied(c.Replay) {
 		return Result{}, nil
 	}
+	if err := w.preserver.BeforeZeroing(ctx, e, ob, c.zeroed()); err != nil {
+		return Result{}, err
+	}
+	defer w.preserver.After()
 	floor := uint64(extent.EOF)
 	if c.truncates() {
 		floor = c.Extent.Start

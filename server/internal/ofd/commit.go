@@ -277,13 +277,21 @@ func (c *Committer) Sync(ctx context.Context, e *env.Env, ob *Object) error {
 	return nil
 }
 
-// syncFile flushes an object's file. A failure stops the OFD.
+// syncFile flushes an object's file.
 func (c *Committer) syncFile(ob *Object) error {
-	err := ob.file.Sync()
+	if err := c.SyncFile(ob.file); err != nil {
+		return fmt.Errorf("object %v: %w", ob.id, err)
+	}
+	return nil
+}
+
+// SyncFile flushes a file of the device. A failure stops the OFD.
+func (c *Committer) SyncFile(file store.Object) error {
+	err := file.Sync()
 	if err == nil {
 		return nil
 	}
-	err = fmt.Errorf("ost: sync of object %v: %w", ob.id, err)
+	err = fmt.Errorf("ost: sync: %w", err)
 	if c.transnos.started { // An offline repair has nothing to stop.
 		c.fail(err)
 	}

@@ -41,9 +41,9 @@ type BlockMap struct {
 // zeroBlockIEEE is the CRC-32 (IEEE) of a block of zeros.
 const zeroBlockIEEE = 0xc71c0011
 
-// blockDigest is what copies are compared by. The stored checksum alone would not do: all blocks that end with their own
+// BlockDigest is what copies are compared by. The stored checksum alone would not do: all blocks that end with their own
 // crc32c, as the pages of some file systems and databases do, have the same one.
-func blockDigest(block []byte, sum uint32) uint64 {
+func BlockDigest(block []byte, sum uint32) uint64 {
 	return uint64(sum)<<32 | uint64(crc32.ChecksumIEEE(block[:BlockBytes])^zeroBlockIEEE)
 }
 
@@ -74,7 +74,7 @@ func (r *Reader) MapBlocks(e *env.Env, ob *Object, q BlockQuery) (m BlockMap, er
 		part := rest.Intersect(segmentExtent(index))
 		if q.Digests {
 			err := r.sums.verify(e, ob, verification{from: from, buf: buf[:part.Len()], off: part.Start})
-			if err != nil && !isDamage(err) {
+			if err != nil && !IsDamage(err) {
 				return BlockMap{}, err
 			}
 		}
@@ -85,7 +85,7 @@ func (r *Reader) MapBlocks(e *env.Env, ob *Object, q BlockQuery) (m BlockMap, er
 		for off := part.Start; off < part.End; off += BlockBytes {
 			i := blockAt(off)
 			if q.Digests {
-				m.Digests = append(m.Digests, blockDigest(buf[off-part.Start:], read[i].sum))
+				m.Digests = append(m.Digests, BlockDigest(buf[off-part.Start:], read[i].sum))
 			}
 			kind := &m.Kinds[(off-q.Extent.Start)/BlockBytes]
 			switch {

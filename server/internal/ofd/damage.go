@@ -19,6 +19,7 @@ const (
 	DamageShort    DamageKind = "short"    // the file is shorter than its record
 	DamageMissing  DamageKind = "missing"  // the file is gone
 	DamageRecord   DamageKind = "record"   // the record, or one of checksums, is damaged or lost
+	DamageHistory  DamageKind = "snapshot" // bytes that only a snapshot has are damaged or missing
 	DamageOutdated DamageKind = "outdated" // the object may have missed writes
 )
 
@@ -47,7 +48,7 @@ func (e *damageError) Error() string {
 
 func (e *damageError) Unwrap() error { return status.IO }
 
-func isDamage(err error) bool {
+func IsDamage(err error) bool {
 	_, is := errors.AsType[*damageError](err)
 	return is
 }

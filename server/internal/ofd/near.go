@@ -19,6 +19,9 @@ var errNoHostFile = errors.New("ost: the device keeps no files")
 
 // OpenFile opens an object's file for reading.
 func (r *Reader) OpenFile(id fid.ObjectID) (*os.File, error) {
+	if id.Epoch() != 0 { // A snapshot's bytes lie in several files.
+		return nil, errNoHostFile
+	}
 	file, err := r.files.Open(id)
 	if err != nil {
 		return nil, err

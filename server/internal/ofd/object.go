@@ -69,6 +69,9 @@ type Object struct {
 	chain  *Object            // the next one of its bucket; guarded by the shard's mu
 }
 
+// ID names the object.
+func (ob *Object) ID() fid.ObjectID { return ob.id }
+
 // Size is the object's size in bytes.
 func (ob *Object) Size() uint64 { return uint64(ob.size.Load()) }
 

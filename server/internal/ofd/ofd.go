@@ -39,6 +39,8 @@ type Options struct {
 	// Accounts is not used by CheckData, Rebuild and Repairer.RemakeFile.
 	Accounts Accounts
 	History  History
+	// Preserver may be nil.
+	Preserver Preserver
 	// Report is told of damage, often more than once. It runs with an object's mutex held, and must not wait.
 	Report func(Damage)
 	// Destroyed is told of each object that has been destroyed.
@@ -97,6 +99,10 @@ func New(lifetime context.Context, o Options) *OFD {
 	faults := faults{points: o.FailPoints, target: o.Name, stop: lifetime.Done()}
 	tables := newTables(o.Device, o.Publish)
 	damage := &reporter{target: o.Name, report: o.Report, metrics: metrics}
+	preserver := o.Preserver
+	if preserver == nil {
+		preserver = noPreserver{}
+	}
 	locks := new(rangeLocks)
 	buffers := new(segmentBuffers)
 
@@ -128,7 +134,7 @@ func New(lifetime context.Context, o Options) *OFD {
 	d.Writer = &Writer{
 		target: o.Name, dev: o.Device, objects: d.Objects, groups: d.Groups, transnos: d.Transnos, active: active,
 		locks: locks, intents: intents, sums: sums, digests: digests, accounting: d.Accounting, committer: d.Committer,
-		damage: damage, faults: faults, cacheMiB: &o.Tunables.WriteCacheMiB,
+		damage: damage, faults: faults, cacheMiB: &o.Tunables.WriteCacheMiB, preserver: preserver,
 	}
 	d.Allocator = &Allocator{
 		target: o.Name, freshMax: o.FreshMax, tables: tables, groups: d.Groups, intents: intents,
@@ -140,7 +146,7 @@ func New(lifetime context.Context, o Options) *OFD {
 	}
 	d.Recovery = &Recovery{
 		tables: tables, groups: d.Groups, transnos: d.Transnos, sums: sums, digests: digests,
-		accounting: d.Accounting, history: o.History, damage: damage, metrics: metrics, log: log,
+		accounting: d.Accounting, history: o.History, damage: damage, metrics: metrics, log: log, preserver: preserver,
 	}
 	d.Scrubber = &Scrubber{
 		tables: tables, cache: d.Cache, objects: d.Objects, groups: d.Groups, transnos: d.Transnos, locks: locks,

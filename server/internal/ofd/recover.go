@@ -22,6 +22,7 @@ import (
 // Recovery makes the tables agree with the object files at a start. It runs alone, before anything is served. This file
 // finds the objects that the tables may be wrong about, and rescan.go puts each of them right.
 type Recovery struct {
+	preserver  Preserver
 	tables     *tables
 	groups     *Groups
 	transnos   *Transnos
@@ -269,7 +270,7 @@ func (r *Recovery) rescanAll(ctx context.Context, last lastRun) error {
 	r.log.Info("looking at objects that were hot", "marked", len(marks), "fresh", len(ids)-len(marks))
 	scan := &rescan{
 		tables: r.tables, sums: r.sums, digests: r.digests, damage: r.damage, metrics: r.metrics, log: r.log,
-		last: last, marks: marks, e: env.New(), buf: make([]byte, segmentBytes), readsLeft: rescanBytes,
+		last: last, marks: marks, e: env.New(), buf: make([]byte, segmentBytes), readsLeft: rescanBytes, preserver: r.preserver,
 	}
 	for _, id := range ids {
 		if err := scan.object(ctx, id); err != nil {

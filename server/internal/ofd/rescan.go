@@ -19,12 +19,13 @@ const rescanBytes = 256 << 20
 // rescan brings the records and checksums of objects in line with their files, one object after the other. Nothing else
 // runs meanwhile, and the objects are not in the cache, so it takes no locks.
 type rescan struct {
-	tables  *tables
-	sums    *checksums
-	digests *digests
-	damage  *reporter
-	metrics *metrics
-	log     *slog.Logger
+	preserver Preserver
+	tables    *tables
+	sums      *checksums
+	digests   *digests
+	damage    *reporter
+	metrics   *metrics
+	log       *slog.Logger
 
 	last      lastRun
 	marks     map[fid.ObjectID]mark
@@ -105,6 +106,12 @@ func (r *rescan) followFile(ctx context.Context, stored mark) error {
 	neverWritten := !ob.recorded && fileSize == 0 && hostBlocks == 0
 	if neverWritten || (ob.recorded && r.last.clean) {
 		return nil
+	}
+	if uint64(fileSize) != rec.size {
+		was := Attr{Size: rec.size, Blocks: rec.blocks, DataVersion: rec.upTo, Mtime: rec.mtime}
+		if err := r.preserver.BeforeResize(r.e, ob.id, was); err != nil {
+			return err
+		}
 	}
 	// After a failed flush the host's cache may have bytes that are not on disk, and must not get a checksum.
 	if cached, ok := ob.file.(interface{ DropCache() error }); ok {

@@ -248,7 +248,7 @@ func (s *Scrubber) verifyNext(ctx context.Context, st *step, at *place, whole bo
 			}
 			err = s.verifySegment(st, v, index)
 		}
-		if err != nil && !isDamage(err) {
+		if err != nil && !IsDamage(err) {
 			return err
 		}
 		if found {
@@ -264,7 +264,7 @@ func (s *Scrubber) verifyNext(ctx context.Context, st *step, at *place, whole bo
 		s.digests.put(st.e, ob)
 		return nil
 	})
-	if isDamage(err) {
+	if IsDamage(err) {
 		return done, nil
 	}
 	return done, err
@@ -324,7 +324,7 @@ func (s *Scrubber) Recheck(ctx context.Context, d Damage) (damaged bool, err err
 		damaged = v.ob.unreadable || seg.unreadable
 		return err
 	})
-	if isDamage(err) {
+	if IsDamage(err) {
 		return true, nil
 	}
 	return damaged || err != nil, err

@@ -30,6 +30,7 @@ type Writer struct {
 	digests    *digests
 	accounting *Accounting
 	committer  *Committer
+	preserver  Preserver
 	damage     *reporter
 	faults     faults
 	cacheMiB   *atomic.Int64
@@ -72,6 +73,10 @@ func (w *Writer) Write(ctx context.Context, e *env.Env, req *Write) (Result, err
 	if ob.hasApplied(req.Replay) {
 		return Result{}, nil
 	}
+	if err := w.preserver.BeforeWrite(e, ob, req.Runs); err != nil {
+		return Result{}, err
+	}
+	defer w.preserver.After()
 	span := extent.Extent{Start: req.Runs[0].Start, End: req.Runs[len(req.Runs)-1].End}
 	lock, err := w.begin(ctx, e, ob, span, extent.EOF)
 	if err != nil {
@@ -204,7 +209,7 @@ func (w *Writer) patchedEntry(ctx context.Context, e *env.Env, ob *Object, off u
 		clear(block)
 	} else {
 		err := w.sums.verify(e, ob, verification{from: ob.file, buf: block, off: start})
-		if isDamage(err) {
+		if IsDamage(err) {
 			intact, err = w.prepareDamaged(ctx, e, ob, start, used)
 		}
 		if err != nil {

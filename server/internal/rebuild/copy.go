@@ -86,6 +86,9 @@ func (w work) fill(ctx context.Context, file *heal.File, t transfer) (*pass, err
 	if p.lost.Load() {
 		return nil, errDamaged
 	}
+	if err := p.runHistory(ctx, append(sources, *target)); err != nil {
+		return nil, err
+	}
 	if err := p.markComplete(); err != nil {
 		return nil, err
 	}

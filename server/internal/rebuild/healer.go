@@ -28,6 +28,8 @@ type Options struct {
 	// DefaultCopies is for Status.
 	DefaultCopies func() int
 	Journal       *Journal
+	// Epochs returns those of the snapshots, in ascending order. It is nil if there never are any.
+	Epochs func() []fid.Epoch
 	// NameOf names a file for people. It may wait for the disk.
 	NameOf func(fid.FID) string
 	// Stats may be nil.
@@ -57,6 +59,8 @@ type Healer struct {
 	poke, recount, resweep, resettle, rescan, reindex chan struct{}
 
 	incoming incoming
+	// settling is held shared while a file settles, and exclusively while none may.
+	settling sync.RWMutex
 
 	refreshes atomic.Uint64 // counts the views that refresh has begun
 
@@ -92,6 +96,9 @@ const (
 func New(ctx context.Context, o Options) *Healer {
 	if o.Stats == nil {
 		o.Stats = stats.NewRegistry()
+	}
+	if o.Epochs == nil {
+		o.Epochs = func() []fid.Epoch { return nil }
 	}
 	h := &Healer{
 		o: o, ctx: ctx, pace: newPacer(defaultThreads), express: newPacer(defaultThreads), links: map[layout.OSTIndex]*link{},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
@@ -51,8 +52,13 @@ type member struct {
 
 // heal sends a request about the member's object, and fails if the reply voids the pass.
 func (m *member) heal(request *wirepb.HealRequest) (*wirepb.HealReply, error) {
+	return m.healWith(request, new(rpc.Request))
+}
+
+// healWith is heal with the bulk of r.
+func (m *member) healWith(request *wirepb.HealRequest, r *rpc.Request) (*wirepb.HealReply, error) {
 	request.Object = m.object
-	reply, now, err := m.link.heal(request)
+	reply, now, err := m.link.healWith(request, r)
 	switch {
 	case err != nil || reply.Waiting:
 		return reply, err

@@ -33,6 +33,7 @@ type lane uint8
 const (
 	laneNone lane = iota
 	laneTidy
+	laneAlign
 	laneRepair
 	laneCompare
 	laneSettle
@@ -69,6 +70,7 @@ type job struct {
 	damaged, requested bool
 	fence              uint32
 	move               *moveOrder
+	align              *alignment
 
 	// A job is busy, or in a lane, or among Healer.waiting. Whoever has made it busy looks at the file again if it is dirty by the end.
 	busy, dirty bool
@@ -108,7 +110,7 @@ func (h *Healer) consider(f fid.FID, update func(*job)) {
 }
 
 func (h *Healer) situationLocked(j *job) situation {
-	x := situation{view: h.view.Load(), damaged: j.damaged, fence: j.fence}
+	x := situation{view: h.view.Load(), damaged: j.damaged, fence: j.fence, align: j.align}
 	if j.move != nil {
 		x.order = j.move.order
 	}
@@ -129,6 +131,9 @@ func (h *Healer) reviewLocked(j *job) {
 		}
 		h.mu.Lock()
 		j.dirty = j.dirty || x.view != h.view.Load()
+		if err != nil && x.align == j.align {
+			j.endAlignment(ignoreGone(err))
+		}
 		if !j.dirty && j.move != nil && !p.needs[stepTidy] && !p.needs[stepCopy] && !x.expectsOST() {
 			j.endMove(nil)
 			j.dirty = true // What the order has begun may have to be undone.
@@ -165,7 +170,7 @@ func (j *job) choose(x situation, p plan, now time.Time) (_ lane, due time.Time)
 		if !p.needs[s] {
 			continue
 		}
-		at, to := j.retry[s].until, [...]lane{laneTidy, laneRepair, laneCompare, laneMove, laneSettle}[s]
+		at, to := j.retry[s].until, [...]lane{laneTidy, laneAlign, laneRepair, laneCompare, laneMove, laneSettle}[s]
 		switch s {
 		case stepCompare:
 			if x.file.Writers && !x.file.Compare {
@@ -208,7 +213,7 @@ func (h *Healer) admitsLocked(j *job, to lane) bool {
 	if to == laneLastCopy || to == laneRebuild {
 		limit >>= 1 + to - laneLastCopy
 	}
-	if len(h.jobs) <= limit || j.lane != laneNone || j.move != nil || j.requested || j.damaged || to == laneTidy || to == laneSettle {
+	if len(h.jobs) <= limit || j.lane != laneNone || j.move != nil || j.align != nil || j.requested || j.damaged || to == laneTidy || to == laneSettle {
 		return true
 	}
 	h.overflow.Store(true)
@@ -283,6 +288,9 @@ func (h *Healer) runStep(j *job, pool lane) {
 		h.failedLocked(j, s, err)
 	} else {
 		j.retry[s] = backoff{}
+	}
+	if s == stepAlign && j.align == w.x.align && (err == nil || j.retry[s].count >= giveUpAfter) {
+		j.endAlignment(err)
 	}
 	if err == nil && s == stepCopy {
 		j.copied = true

@@ -70,9 +70,14 @@ func (l *link) do(r *rpc.Request) error {
 
 // heal sends a HEAL request. When it returns, the healer's view has what the reply tells of the OST.
 func (l *link) heal(m *wirepb.HealRequest) (*wirepb.HealReply, epoch, error) {
+	return l.healWith(m, new(rpc.Request))
+}
+
+// healWith is heal with the bulk of r.
+func (l *link) healWith(m *wirepb.HealRequest, r *rpc.Request) (*wirepb.HealReply, epoch, error) {
 	reply := &wirepb.HealReply{}
-	r := rpc.Request{Op: wire.OpHeal, Body: m, Reply: reply}
-	if err := l.do(&r); err != nil {
+	r.Op, r.Body, r.Reply = wire.OpHeal, m, reply
+	if err := l.do(r); err != nil {
 		return nil, epoch{}, err
 	}
 	now, e := time.Now(), epoch{r.Instance, reply.Evictions}

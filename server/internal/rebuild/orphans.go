@@ -254,6 +254,8 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 		}
 		l.Gen = max(l.Gen+1, now.Layout.Gen)
 		for _, o := range taken {
+			// A migration changes the ctime, and its objects do not have the history of the file.
+			now.Foreign = now.Foreign || o.placement != nil && o.placement.Ctime != file.Ctime.Go().UnixNano()
 			if _, c := l.FindCopy(o.Stripe); c != nil {
 				c.Since = l.Gen
 			}

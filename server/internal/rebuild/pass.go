@@ -26,6 +26,8 @@ const (
 	passRepair
 	// passVerify changes nothing.
 	passVerify
+	// passHistory makes what the snapshots have of the members equal, and changes no live byte (history.go).
+	passHistory
 )
 
 // errDamaged is the error for blocks that cannot be repaired or copied.
@@ -47,6 +49,10 @@ type pass struct {
 
 	lost     atomic.Bool
 	repaired atomic.Int64
+
+	// changed says that a passHistory has written. history is such a pass, which has to count for this one to count.
+	changed bool
+	history *pass
 }
 
 // newPass makes a pass over copies of one stripe.
@@ -157,11 +163,17 @@ func (p *pass) run(ctx context.Context) error {
 	return all.Wait()
 }
 
+// runHistory follows run, with the same copies or more.
+func (p *pass) runHistory(ctx context.Context, copies []layout.Copy) (err error) {
+	p.history, err = p.h.equalizeHistory(ctx, p.file, copies)
+	return err
+}
+
 // confirm makes the passes' OSTs commit, and returns the passes that count. The error is that of another one.
 func (h *Healer) confirm(passes []*pass) (good []*pass, failure error) {
 	commits := map[layout.OSTIndex]error{}
 	for _, p := range passes {
-		for _, m := range p.members {
+		for _, m := range p.involved() {
 			commits[m.OST] = nil
 		}
 	}
@@ -171,12 +183,25 @@ func (h *Healer) confirm(passes []*pass) (good []*pass, failure error) {
 		for _, m := range p.members {
 			err = cmp.Or(err, commits[m.OST], p.checkFence(m))
 		}
+		if p.history != nil && p.history.changed {
+			for _, m := range p.history.members {
+				err = cmp.Or(err, commits[m.OST], p.history.checkFence(m))
+			}
+		}
 		failure = cmp.Or(failure, err)
 		if err == nil {
 			good = append(good, p)
 		}
 	}
 	return good, failure
+}
+
+// involved are the members whose OSTs have to commit.
+func (p *pass) involved() []*member {
+	if p.history != nil && p.history.changed {
+		return slices.Concat(p.members, p.history.members)
+	}
+	return p.members
 }
 
 func (p *pass) checkFence(m *member) error {

@@ -13,6 +13,7 @@ type step uint8
 
 const (
 	stepTidy step = iota
+	stepAlign
 	stepRepair
 	stepCompare
 	stepCopy
@@ -20,7 +21,9 @@ const (
 	stepCount
 )
 
-func (s step) String() string { return [...]string{"tidy", "repair", "compare", "copy", "settle"}[s] }
+func (s step) String() string {
+	return [...]string{"tidy", "align", "repair", "compare", "copy", "settle"}[s]
+}
 
 // order names the objects that are to leave their OSTs, each with the OSTs that it may go to; none stands for any.
 type order map[layout.Stripe][]layout.OSTIndex
@@ -30,6 +33,8 @@ type situation struct {
 	*view
 	file  *heal.File
 	order order
+	// align is nil unless a pending snapshot waits for the file.
+	align *alignment
 	// damaged says that an OST lists the file as damaged. fence is the highest layout fence that has refused one of its clients.
 	damaged bool
 	fence   uint32
@@ -55,6 +60,7 @@ type plan struct {
 
 func (x situation) plan() (p plan) {
 	l := &x.file.Layout
+	p.needs[stepAlign] = x.align != nil
 	if x.file.Restored { // Any other step could overwrite or drop the newest copy.
 		p.needs[stepTidy] = x.mayElect() || l.Gen < x.fence
 		return p

@@ -43,10 +43,11 @@ func (h *Healer) settle() {
 			}
 		}
 		// The replies have told of restarts and evictions. A file that stays unsettled is still waiting, and comes again.
-		if err == nil && h.maySettle(file) {
+		if err == nil && h.maySettle(file) && h.settling.TryRLock() {
 			if settled, _ := h.o.Files.Settle(h.ctx, file); settled {
 				h.counters.settled.Inc()
 			}
+			h.settling.RUnlock()
 		}
 	}
 }

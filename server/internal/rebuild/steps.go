@@ -28,6 +28,8 @@ func (w work) run(ctx context.Context, s step) (err error) {
 	switch s {
 	case stepTidy:
 		err = w.tidy(ctx)
+	case stepAlign:
+		err = w.align(ctx)
 	case stepRepair:
 		err = w.repair(ctx)
 	case stepCompare:
@@ -113,18 +115,33 @@ func (w work) repair(ctx context.Context) (failure error) {
 			continue
 		}
 		p := w.newPass(passRepair, w.x.file, w.x.sources(s))
-		for _, m := range p.members {
-			err := p.repair(ctx, m)
+		note := func(err error) {
 			if _, missing := errors.AsType[missingError](err); missing || failure == nil {
 				failure = err
 			}
+		}
+		for _, m := range p.members {
+			note(p.repair(ctx, m))
+		}
+		note(w.repairHistory(ctx, w.x.sources(s))) // Last, since each repair leaves a lost image.
+		for _, m := range p.members {
+			note(m.recheck())
 		}
 		w.noteRepairs(p)
 	}
 	return failure
 }
 
-// repair mends the ranges in which m is damaged, and takes it off its OST's list.
+// repairHistory mends what snapshots have of the copies of a stripe.
+func (w work) repairHistory(ctx context.Context, copies []layout.Copy) error {
+	p, err := w.equalizeHistory(ctx, w.x.file, copies)
+	if err == nil && p != nil && p.changed {
+		_, err = w.confirm([]*pass{p})
+	}
+	return err
+}
+
+// repair mends the ranges in which m is damaged.
 func (p *pass) repair(ctx context.Context, m *member) error {
 	for start := uint64(0); start < layout.MaxObjectSize; start += rangeBytes {
 		found, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_FIND_DAMAGE, Start: start})
@@ -144,6 +161,11 @@ func (p *pass) repair(ctx context.Context, m *member) error {
 			return err
 		}
 	}
+	return nil
+}
+
+// recheck takes m off its OST's list of damaged files, if it is sound.
+func (m *member) recheck() error {
 	state, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_RECHECK})
 	if err == nil && state.Damaged {
 		return fmt.Errorf("%s: %w", m.link.Name(), errDamaged)
@@ -196,6 +218,9 @@ func (w work) compare(ctx context.Context) error {
 				return err
 			}
 			w.noteRepairs(p)
+			if err := p.runHistory(ctx, sources); err != nil {
+				return err
+			}
 			passes = append(passes, p)
 		}
 	}

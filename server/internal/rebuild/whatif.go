@@ -29,6 +29,11 @@ func (h *Healer) UnusableWithout(ctx context.Context, osts []layout.OSTIndex) (u
 		o.up = o.serves() && !slices.Contains(osts, ost)
 		then.osts[ost] = o
 	}
+	return h.countUnusable(ctx, then)
+}
+
+// countUnusable counts the files that have a stripe without a usable copy in a view.
+func (h *Healer) countUnusable(ctx context.Context, then *view) (uint64, error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var c *census

@@ -35,6 +35,7 @@ const (
 	KindMissing  Kind = "missing"  // an object's file is gone
 	KindRecord   Kind = "record"   // a record of the file in the database is damaged or lost
 	KindSpliced  Kind = "spliced"  // after a restore, the file's first bytes are older than the rest
+	KindSnapshot Kind = "snapshot" // bytes that only a snapshot has are damaged or missing
 	KindOutdated Kind = "outdated" // the OST was put back to a state that may lack changes of the object
 )
 

@@ -167,7 +167,7 @@ const (
 	nodeSafe                // leads to the root, or to what is reported
 	nodeWalked              // on the way that is being walked
 	nodeLost                // the placeholder of a lost inode
-	nodeTrashed             // is in the trash
+	nodeTrashed             // is in the trash, or is a keeper
 	nodeListed              // the table trash has the entry of its last name
 )
 
@@ -240,7 +240,7 @@ func (c *Checker) inode(f fid.FID, v []byte) {
 		x.flags = nodeLost
 		c.add(&Problem{Kind: ProblemDamagedFile, FID: f, Detail: mdd.ErrLost.Error(), Settled: true, Lost: true})
 	}
-	if n.InTrash() {
+	if n.InTrash() || n.IsKeeper() {
 		x.flags |= nodeTrashed
 	}
 	c.owned[mdd.OwnerOf(n)] = c.owned[mdd.OwnerOf(n)].Plus(mdd.UsageOf(n))

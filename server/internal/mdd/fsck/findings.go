@@ -92,7 +92,7 @@ func (c *Checker) reportNameless(x *node, report reportFunc) {
 		report(ProblemLost, 0, "no entry leads to it, its record says %d links", x.nlink)
 	case x.flags&nodeTrashed != 0:
 		if x.flags&nodeListed == 0 {
-			report(ProblemOrphan, 1, "it is in the trash, and the table of the trash does not list it")
+			report(ProblemOrphan, 1, "it is in the trash or is kept for snapshots, and is not listed so")
 		}
 	case !orphan:
 		report(ProblemOrphan, 1, "it is unlinked and no orphan record says so")

@@ -152,6 +152,10 @@ func (r *Repairer) fixOrphan(p *Problem) (string, error) {
 		r.t.PutTrashed(new(r.child.Trashed()))
 		return "listed again", nil
 	}
+	if r.child.IsKeeper() {
+		r.t.Retention.ListKeeper(p.FID)
+		return "listed again", nil
+	}
 	if r.live != nil && !r.live.IsOpen(p.FID) {
 		return "removed, nobody has it open", r.t.Destroy(&r.child)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/store"
@@ -204,6 +205,10 @@ func (r *Repairer) revalidateOrphan(p *Problem, err error) error {
 		return errNothingToRepair // This is a ProblemNlink or a ProblemLost.
 	}
 	p.Right.Count = 1
+	if r.child.IsKeeper() {
+		_, err := r.t.NS.KV.Get(r.t.Env, r.t.NS.Tables.Snapshots, history.KeeperKey(nil, p.FID))
+		has = err == nil
+	}
 	if r.child.InTrash() {
 		_, err := r.t.GetTrashed(new(r.child.Trashed()))
 		has = err == nil

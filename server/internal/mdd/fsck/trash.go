@@ -6,6 +6,7 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
@@ -14,6 +15,10 @@ import (
 func (c *Checker) readTrash(ctx context.Context) error {
 	if err := c.o.Records.Scan(ctx, c.o.Tables.Trash, nil, c.trashEntry); err != nil && status.Of(err) != status.NotExist {
 		return fmt.Errorf("mdt: check: trash: %w", err)
+	}
+	err := c.o.Records.Scan(ctx, c.o.Tables.Snapshots, history.KeeperKey(nil, fid.FID{}), c.keeperEntry)
+	if err != nil && status.Of(err) != status.NotExist {
+		return fmt.Errorf("mdt: check: keepers: %w", err)
 	}
 	return nil
 }
@@ -28,4 +33,13 @@ func (c *Checker) trashEntry(k, v []byte) bool {
 		c.nodes.at(i).flags |= nodeListed
 	}
 	return true
+}
+
+// keeperEntry notes that a keeper is listed. An entry without its inode goes with the next sweep.
+func (c *Checker) keeperEntry(k, _ []byte) bool {
+	f, listed := history.KeeperOf(k)
+	if i := c.find(f); listed && i >= 0 {
+		c.nodes.at(i).flags |= nodeListed
+	}
+	return listed
 }

@@ -65,6 +65,9 @@ func AppendDirentKey(b []byte, dir fid.FID, cookie uint64) []byte {
 	return binary.BigEndian.AppendUint64(dir.AppendKey(b), cookie)
 }
 
+// CookieOf is the cookie in an entry's key.
+func CookieOf(key []byte) uint64 { return binary.BigEndian.Uint64(key[fid.KeySize:]) }
+
 // direntVersion is the first byte of an entry's value, big-endian:
 //
 //	 0  1  version (1)

@@ -96,7 +96,8 @@ const (
 //	120  8  content stamp: client
 //	128     sections, each: 1 number, v length, bytes; ascending numbers:
 //	        0 layout, 1 default layout of a directory, 2 symlink target, 3 access ACL, 4 default ACL (both as xattrs),
-//	        5 parent links (links.go), 6 xattrs (xattr.go), 7 data on the MDT (data.go), 8 its entry of the trash (trash.go)
+//	        5 parent links (links.go), 6 xattrs (xattr.go), 7 data on the MDT (data.go), 8 its entry of the trash (trash.go),
+//	        since format 5 also 9 data ID, and 10 what a keeper knows of itself (keeper.go)
 type Inode struct {
 	attr.Attr
 	// State holds the State bits, but for StateSizeValid, which is Attr.SizeValid.
@@ -116,12 +117,13 @@ type Inode struct {
 	Links                          Links
 	Xattrs                         Xattrs
 	data, Trash                    []byte
+	dataID, kept                   []byte
 }
 
 // sections lists the sections by their numbers.
-func (n *Inode) sections() [9]*[]byte {
+func (n *Inode) sections() [11]*[]byte {
 	return [...]*[]byte{&n.Layout, &n.DefaultLayout, &n.Symlink, (*[]byte)(&n.ACL), (*[]byte)(&n.DefaultACL), (*[]byte)(&n.Links),
-		(*[]byte)(&n.Xattrs), &n.data, &n.Trash}
+		(*[]byte)(&n.Xattrs), &n.data, &n.Trash, &n.dataID, &n.kept}
 }
 
 // Posix is n as the rules of permission see it.
@@ -265,6 +267,9 @@ func (n *Inode) decodeSections(v []byte) error {
 			if t, ok := decodeTrashed(n.FID, v[1+k:end]); !ok || t.Link {
 				return fmt.Errorf("an entry of the trash of %d bytes", size)
 			}
+		}
+		if sections[i] == &n.dataID && size != fid.KeySize || sections[i] == &n.kept && size != keptSize {
+			return fmt.Errorf("section %d of %d bytes", i, size)
 		}
 		*sections[i] = v[1+k : end : end]
 		v, last = v[end:], i

@@ -45,7 +45,7 @@ const (
 // NewSuspect returns the suspect that n is in a state of the time made, which may be zero; false if n cannot be spliced.
 func NewSuspect(n *Inode, marks Marks, made time.Time) (s Suspect, ok bool) {
 	var l layout.Layout
-	if !n.IsFile() || n.IsOrphan() || n.OnMDT() == 0 || l.Decode(n.Layout) != nil {
+	if !n.IsFile() || n.IsOrphan() || n.IsKeeper() || n.OnMDT() == 0 || l.Decode(n.Layout) != nil {
 		return s, false
 	}
 	s = Suspect{Mtime: n.Mtime, DoubtfulAfter: n.Ctime}

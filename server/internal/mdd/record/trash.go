@@ -137,7 +137,7 @@ func decodeTrashed(f fid.FID, v []byte) (Trashed, bool) {
 func (n *Inode) InTrash() bool { return len(n.Trash) > 0 }
 
 // IsOrphan reports whether n ends with its last close.
-func (n *Inode) IsOrphan() bool { return n.Nlink == 0 && !n.InTrash() }
+func (n *Inode) IsOrphan() bool { return n.Nlink == 0 && !n.InTrash() && !n.IsKeeper() }
 
 // Trashed returns the entry of an inode that is InTrash.
 func (n *Inode) Trashed() Trashed {

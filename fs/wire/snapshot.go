@@ -1,0 +1,7 @@
+package wire
+
+// FeatureSnapshots says that the OST serves SNAPSHOT, aliases of objects, and the verb HISTORY of HEAL.
+const FeatureSnapshots Features = 1 << 25
+
+// HistoryBytes is the range of an object that one HistoryRequest is about.
+const HistoryBytes = 1 << 20

@@ -1,0 +1,47 @@
+package snapshots
+
+// Change says how a path differs between two snapshots.
+type Change byte
+
+// The changes, as lfs prints them.
+const (
+	Added    Change = '+'
+	Removed  Change = '-'
+	Modified Change = 'M'
+)
+
+// DiffQuery asks for a page of what differs between two snapshots.
+type DiffQuery struct {
+	Old    string     `json:"old"`
+	New    string     `json:"new"`
+	Cursor DiffCursor `json:"cursor"`
+}
+
+// DiffCursor is where a page begins. The zero value is the start.
+type DiffCursor struct {
+	Epoch    uint32 `json:"e"`
+	Seq      uint64 `json:"s"`
+	OID      uint32 `json:"o"`
+	Position uint64 `json:"p"`
+}
+
+// DiffPage is a part of a diff, in no order. A replaced path appears as removed and as added.
+type DiffPage struct {
+	Entries []DiffEntry `json:"entries"`
+	// Unnamed has the inode numbers of modified files with more names than their inodes list.
+	Unnamed []uint64 `json:"unnamed,omitempty"`
+	// Denied counts the changes in directories that the caller may not list.
+	Denied int `json:"denied,omitempty"`
+	// Epochs are those of the two snapshots, which differ if a name has passed to another snapshot.
+	Epochs [2]uint32 `json:"epochs"`
+	// Next is nil on the last page.
+	Next *DiffCursor `json:"next,omitempty"`
+}
+
+// DiffEntry is one path, relative to the directory of the query.
+type DiffEntry struct {
+	Change Change `json:"c"`
+	// Kind is the d_type.
+	Kind uint8  `json:"k"`
+	Path []byte `json:"p"`
+}

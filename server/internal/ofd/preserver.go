@@ -1,0 +1,33 @@
+package ofd
+
+import (
+	"context"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/fid"
+)
+
+// Preserver hears of each change before it is made, and can keep what the change would destroy. The caller of a Before
+// method has acquired the object and holds no range lock, so the Preserver may use the Reader. An error ends the change.
+type Preserver interface {
+	// BeforeWrite precedes a write. Unless it fails, After follows.
+	BeforeWrite(e *env.Env, ob *Object, runs []extent.Extent) error
+	// BeforeZeroing precedes any other change. ext is what becomes zeros or is cut off. Unless it fails, After follows.
+	BeforeZeroing(ctx context.Context, e *env.Env, ob *Object, ext extent.Extent) error
+	// After says that a change has failed, or has its transno.
+	After()
+	// BeforeResize is called by the recovery for an object whose file has another size than its record, which says was.
+	BeforeResize(e *env.Env, id fid.ObjectID, was Attr) error
+}
+
+// noPreserver keeps nothing.
+type noPreserver struct{}
+
+func (noPreserver) BeforeWrite(*env.Env, *Object, []extent.Extent) error { return nil }
+
+func (noPreserver) BeforeZeroing(context.Context, *env.Env, *Object, extent.Extent) error { return nil }
+
+func (noPreserver) After() {}
+
+func (noPreserver) BeforeResize(*env.Env, fid.ObjectID, Attr) error { return nil }

@@ -1,0 +1,154 @@
+package rebuild
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/internal/heal"
+)
+
+// A cut can fall between a client's writes to two copies. So before a snapshot is shown, the healer aligns the files that
+// were unsettled: it gives all copies in sync the primary's version.
+
+// alignsAhead is how many files are being aligned at a time.
+const alignsAhead = 256
+
+// Cut is a pending snapshot.
+type Cut struct {
+	Epoch fid.Epoch
+	// Missed are the OSTs that were absent.
+	Missed map[layout.OSTIndex]uint64
+}
+
+func (c *Cut) missed(o layout.Copy) bool {
+	_, missed := c.Missed[o.OST]
+	return missed
+}
+
+// alignment is the order to align one file. done gets its outcome, and has room for it.
+type alignment struct {
+	cut  *Cut
+	done chan error
+}
+
+func (j *job) endAlignment(err error) {
+	if j.align != nil {
+		j.align.done <- err
+		j.align, j.retry[stepAlign] = nil, backoff{}
+	}
+}
+
+// PauseSettling keeps unsettled files so until resume is called. Only one caller may pause at a time.
+func (h *Healer) PauseSettling() (resume func()) {
+	h.settling.Lock()
+	return h.settling.Unlock
+}
+
+// Unsettled lists the unsettled files.
+func (h *Healer) Unsettled(ctx context.Context) (files []fid.FID, err error) {
+	err = h.eachQueued(ctx, func(f fid.FID) {
+		if file, err := h.o.Files.File(f); err == nil && file.Layout.Unsettled { // A snapshot cannot read a damaged inode either.
+			files = append(files, f)
+		}
+	})
+	return files, err
+}
+
+// Align makes the copies of files equal in a pending snapshot. It waits for a step that is running on a file. A file with a
+// copy that has missed the cut must be compared before it settles, so settling has to be paused if there are such copies.
+func (h *Healer) Align(ctx context.Context, cut *Cut, files []fid.FID) error {
+	all, ctx := errgroup.WithContext(ctx)
+	all.SetLimit(alignsAhead)
+	for _, f := range slices.Compact(slices.SortedFunc(slices.Values(files), fid.FID.Compare)) {
+		all.Go(func() error {
+			order := &alignment{cut: cut, done: make(chan error, 1)}
+			h.consider(f, func(j *job) { j.align = order })
+			select {
+			case err := <-order.done:
+				if err != nil {
+					return fmt.Errorf("comparing the copies of %s: %w", h.o.NameOf(f), err)
+				}
+				return nil
+			case <-ctx.Done():
+				h.consider(f, func(j *job) { j.endAlignment(nil) })
+				return ctx.Err()
+			}
+		})
+	}
+	return all.Wait()
+}
+
+// align is the step.
+func (w work) align(ctx context.Context) error {
+	cut, file := w.x.align.cut, w.x.file
+	if file.Restored {
+		return errors.New("its newest copy is not known since the restore: start its OSTs")
+	}
+	// A client discards what it has not sent of a removed file.
+	thorough := w.x.doubted() || file.Nlink == 0
+	var changed []*pass
+	for s := range stripesOf(&file.Layout) {
+		present := slices.DeleteFunc(s.filter(inSync), cut.missed)
+		if len(present) < 2 {
+			continue
+		}
+		sources := slices.DeleteFunc(w.view.Load().sources(s), cut.missed)
+		if len(sources) < len(present) {
+			return errors.New("an OST with one of its copies has gone down")
+		}
+		p := w.newHistoryPass(file, sources, []fid.Epoch{cut.Epoch})
+		p.thorough = thorough
+		if err := p.run(ctx); err != nil {
+			return err
+		}
+		if p.changed {
+			changed = append(changed, p.pass)
+		}
+	}
+	if _, err := w.confirm(changed); err != nil {
+		return err
+	}
+	now, err := w.o.Files.File(file.FID)
+	if err != nil {
+		return err
+	}
+	if !thorough && (situation{view: w.view.Load(), file: now}.doubted() || now.Nlink == 0) {
+		return errChanged
+	}
+	if slices.ContainsFunc(slices.Collect(now.Layout.Objects), func(c layout.Copy) bool { return inSync(c) && cut.missed(c) }) {
+		return w.o.Files.Doubt(ctx, file.FID)
+	}
+	return nil
+}
+
+// OnlyOn counts the files that have a stripe whose copies in sync all lie on the given OSTs. It takes as long as a census.
+func (h *Healer) OnlyOn(ctx context.Context, osts []layout.OSTIndex) (uint64, error) {
+	now := h.refresh()
+	count := func(down []layout.OSTIndex) (uint64, error) {
+		then := &view{osts: maps.Clone(now.osts), pools: now.pools}
+		for ost, o := range then.osts {
+			o.up = !slices.Contains(down, ost)
+			then.osts[ost] = o
+		}
+		return h.countUnusable(ctx, then)
+	}
+	anyhow, err := count(nil)
+	without, other := count(osts)
+	return without - min(without, anyhow), cmp.Or(err, other)
+}
+
+// ignoreGone is for work that a file's removal makes needless.
+func ignoreGone(err error) error {
+	if errors.Is(err, heal.ErrGone) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,344 @@
+package rebuild
+
+import (
+	"context"
+	"slices"
+
+	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/heal"
+)
+
+// historyBlocks is the blocks of one HistoryRequest.
+const historyBlocks = wire.HistoryBytes / blockBytes
+
+// historyPass makes the versions of a stripe's copies equal: what each snapshot has of them.
+//
+// It relies on their live bytes being equal. A version then differs from the next newer one only in its own images. So the
+// pass goes from the newest version to the oldest, and compares only the blocks of which some copy has an own image.
+type historyPass struct {
+	*pass
+	// epochs are in ascending order.
+	epochs []uint32
+	// thorough compares all blocks, because the live bytes may differ.
+	thorough bool
+	// versions has each member's, in the order of epochs.
+	versions [][]*wirepb.ObjectVersion
+}
+
+// equalizeHistory runs a historyPass for all snapshots. It returns the pass to confirm, or nil if there are none.
+func (h *Healer) equalizeHistory(ctx context.Context, file *heal.File, copies []layout.Copy) (*pass, error) {
+	for {
+		epochs := h.o.Epochs()
+		if len(epochs) == 0 || len(copies) < 2 {
+			return nil, nil
+		}
+		p := h.newHistoryPass(file, copies, epochs)
+		if err := p.run(ctx); err == nil || ctx.Err() != nil || slices.Equal(epochs, h.o.Epochs()) {
+			return p.pass, err
+		}
+	}
+}
+
+func (h *Healer) newHistoryPass(file *heal.File, copies []layout.Copy, epochs []fid.Epoch) *historyPass {
+	p := &historyPass{pass: h.newPass(passHistory, file, copies)}
+	if !inSync(copies[len(copies)-1]) {
+		p.pace = h.pace
+	}
+	for _, epoch := range epochs {
+		p.epochs = append(p.epochs, uint32(epoch))
+	}
+	return p
+}
+
+func (p *historyPass) run(ctx context.Context) error {
+	var next uint64
+	// With all of each object held, no write has reached only some of the copies. Later ones save what the new sizes ask for.
+	err := p.withRange(ctx, &heldRange{whole: true}, func(r *heldRange) (err error) {
+		if next, err = p.describe(r); err != nil {
+			return err
+		}
+		return p.setVersions(r, next == extent.EOF)
+	})
+	if err != nil || next == extent.EOF {
+		return err
+	}
+	for next != extent.EOF && err == nil {
+		r := &heldRange{start: next &^ (rangeBytes - 1)}
+		err = p.withRange(ctx, r, func(r *heldRange) (err error) {
+			for at := r.start; at < r.start+rangeBytes && err == nil; at = next {
+				next, err = p.equalizeBlocks(r, at)
+			}
+			return err
+		})
+	}
+	if err != nil {
+		return err
+	}
+	return p.setVersions(nil, true)
+}
+
+// ask sends a HistoryRequest to a member about the MiB at start. r is nil if it needs no hold.
+func (p *historyPass) ask(r *heldRange, member int, start uint64, q *wirepb.HistoryRequest, bulk *rpc.Request) (*wirepb.HealReply, error) {
+	request := &wirepb.HealRequest{Verb: wirepb.HealRequest_HISTORY, Start: start, End: start + wire.HistoryBytes, History: q}
+	if r != nil {
+		request.Hold = r.holds[member].number
+	}
+	return p.members[member].healWith(request, bulk)
+}
+
+// describe fetches the members' versions, and returns where the first blocks to compare lie.
+func (p *historyPass) describe(r *heldRange) (next uint64, err error) {
+	next = extent.EOF
+	p.versions = make([][]*wirepb.ObjectVersion, len(p.members))
+	for i := range p.members {
+		reply, err := p.ask(r, i, 0, &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_DESCRIBE, Epochs: p.epochs}, new(rpc.Request))
+		if err != nil {
+			return 0, err
+		}
+		if len(reply.Versions) != len(p.epochs) {
+			return 0, p.errMalformed(i)
+		}
+		p.versions[i] = reply.Versions
+		next = min(next, reply.Next)
+	}
+	if p.thorough {
+		next = 0
+	}
+	return next, nil
+}
+
+func (p *historyPass) errMalformed(member int) error {
+	return status.Errorf(status.Protocol, "%s describes other snapshots than it was asked about", p.members[member].link.Name())
+}
+
+// rank orders the members as sources of a version. The lowest one is best.
+func (p *historyPass) rank(member, version int) int {
+	switch v := p.versions[member][version]; {
+	case !inSync(p.members[member].Copy):
+		return 3
+	case !v.Sound:
+		return 2
+	case v.Late:
+		return 1
+	}
+	return 0
+}
+
+// byRank returns the members, the best source of a version first.
+func (p *historyPass) byRank(version int) []int {
+	order := make([]int, len(p.members))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return p.rank(a, version) - p.rank(b, version) })
+	return order
+}
+
+// setVersions gives each member the sizes and times of the best source. A copy in sync that was no such source does not
+// serve the version until its blocks are equal too, which final says.
+func (p *historyPass) setVersions(r *heldRange, final bool) error {
+	for i, m := range p.members {
+		q := &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_SET, Epochs: p.epochs}
+		for k, has := range p.versions[i] {
+			best := p.byRank(k)[0]
+			want, behind := p.versions[best][k], p.rank(i, k) > p.rank(best, k)
+			if behind || has.Size != want.Size || has.MtimeSec != want.MtimeSec || has.MtimeNsec != want.MtimeNsec {
+				q.Versions = append(q.Versions, &wirepb.ObjectVersion{
+					Epoch: want.Epoch, Size: want.Size, Blocks: want.Blocks, MtimeSec: want.MtimeSec, MtimeNsec: want.MtimeNsec,
+					Sound: want.Sound && (final || !behind || !inSync(m.Copy)),
+				})
+			}
+		}
+		if len(q.Versions) == 0 {
+			continue
+		}
+		p.changed = true
+		if _, err := p.ask(r, i, 0, q, new(rpc.Request)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// blockSet is some blocks of one MiB.
+type blockSet [historyBlocks / 8]byte
+
+func (s *blockSet) has(i int) bool { return s[i/8]>>(i%8)&1 != 0 }
+
+func (s *blockSet) add(first, end int) {
+	for i := first; i < end; i++ {
+		s[i/8] |= 1 << (i % 8)
+	}
+}
+
+// historyRange is the work on one MiB.
+type historyRange struct {
+	*historyPass
+	held  *heldRange
+	start uint64
+	// own has the blocks of each member's own images, by version. It is nil when it has to be fetched again.
+	own [][]blockSet
+}
+
+// equalizeBlocks makes the versions equal in the MiB at start, and returns where the next blocks to compare lie.
+func (p *historyPass) equalizeBlocks(r *heldRange, start uint64) (next uint64, err error) {
+	x := &historyRange{historyPass: p, held: r, start: start}
+	for k := len(p.epochs) - 1; k >= 0 && err == nil; k-- {
+		if x.own == nil {
+			next, err = x.fetchOwn()
+		}
+		if err == nil {
+			err = x.equalizeVersion(k)
+		}
+	}
+	if p.thorough {
+		data := start + wire.HistoryBytes
+		if data == r.start+rangeBytes {
+			data = r.next()
+		}
+		if newest := len(p.epochs) - 1; data < p.versions[p.byRank(newest)[0]][newest].Size {
+			next = min(next, data)
+		}
+	}
+	return next, err
+}
+
+func (x *historyRange) fetchOwn() (next uint64, err error) {
+	next = extent.EOF
+	x.own = make([][]blockSet, len(x.members))
+	for i := range x.members {
+		reply, err := x.ask(x.held, i, x.start, &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_OWN, Epochs: x.epochs}, new(rpc.Request))
+		if err != nil {
+			return 0, err
+		}
+		if len(reply.Own) != len(x.epochs) || reply.Next <= x.start {
+			return 0, x.errMalformed(i)
+		}
+		x.own[i] = make([]blockSet, len(x.epochs))
+		for k := range x.epochs {
+			copy(x.own[i][k][:], reply.Own[k])
+		}
+		next = min(next, reply.Next)
+	}
+	return next, nil
+}
+
+func (x *historyRange) request(verb wirepb.HistoryRequest_Verb, version int, blocks *blockSet) *wirepb.HistoryRequest {
+	return &wirepb.HistoryRequest{Verb: verb, Epochs: x.epochs[version : version+1], Blocks: blocks[:]}
+}
+
+func (x *historyRange) equalizeVersion(k int) error {
+	var blocks blockSet
+	for _, own := range x.own {
+		for i, bits := range own[k] {
+			blocks[i] |= bits
+		}
+	}
+	if x.thorough {
+		blocks.add(0, historyBlocks)
+	}
+	if blocks == (blockSet{}) {
+		return nil
+	}
+	order := x.byRank(k)
+	if err := x.dropSurplus(k, order[0]); err != nil {
+		return err
+	}
+	copies := make([]blockMap, len(order))
+	for at, i := range order {
+		reply, err := x.ask(x.held, i, x.start, x.request(wirepb.HistoryRequest_DIGEST, k, &blocks), new(rpc.Request))
+		if err != nil {
+			return err
+		}
+		if len(reply.Kinds) != historyBlocks {
+			return x.errMalformed(i)
+		}
+		copies[at] = blockMap{kinds: reply.Kinds, digests: reply.Digests, syncing: x.rank(i, k) > x.rank(order[0], k)}
+	}
+	for _, t := range gather(diff(copies), copies) {
+		if err := x.transfer(k, t, order, copies); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropSurplus removes those images of a new copy that the source does not have. The copy has saved them from bytes that
+// the mover had not written yet.
+func (x *historyRange) dropSurplus(k, source int) error {
+	for i, m := range x.members {
+		surplus := x.own[i][k]
+		for j := range surplus {
+			surplus[j] &^= x.own[source][k][j]
+		}
+		if inSync(m.Copy) || surplus == (blockSet{}) {
+			continue
+		}
+		x.changed = true
+		if _, err := x.ask(x.held, i, x.start, x.request(wirepb.HistoryRequest_DROP, k, &surplus), new(rpc.Request)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// blockTransfer is all blocks that one copy takes from another. With noSource they are lost.
+type blockTransfer struct {
+	from, to int
+	blocks   blockSet
+}
+
+func gather(fixes []fix, copies []blockMap) (list []blockTransfer) {
+	for _, f := range fixes {
+		if f.from == noSource && (f.damaged || !copies[f.to].syncing) {
+			continue
+		}
+		i := slices.IndexFunc(list, func(t blockTransfer) bool { return t.from == f.from && t.to == f.to })
+		if i < 0 {
+			i, list = len(list), append(list, blockTransfer{from: f.from, to: f.to})
+		}
+		list[i].blocks.add(f.first, f.end)
+	}
+	return list
+}
+
+// transfer relays blocks of a version.
+func (x *historyRange) transfer(k int, t blockTransfer, order []int, copies []blockMap) error {
+	target := order[t.to]
+	write := x.request(wirepb.HistoryRequest_WRITE, k, &t.blocks)
+	write.KeepOlder = inSync(x.members[target].Copy)
+	var data blockSet
+	for i := range historyBlocks {
+		if !t.blocks.has(i) {
+			continue
+		}
+		kind := wire.BlockDamaged
+		if t.from != noSource {
+			kind = copies[t.from].kinds[i]
+		}
+		if kind == wire.BlockData {
+			data.add(i, i+1)
+		}
+		write.Kinds = append(write.Kinds, kind)
+	}
+	buffer := x.h.buffers.Get().(*[rangeBytes]byte)
+	defer x.h.buffers.Put(buffer)
+	read, send := rpc.Request{Into: buffer[:wire.HistoryBytes]}, rpc.Request{}
+	if data != (blockSet{}) {
+		if _, err := x.ask(x.held, order[t.from], x.start, x.request(wirepb.HistoryRequest_READ, k, &data), &read); err != nil {
+			return err
+		}
+		send.Bulk = [][]byte{buffer[:read.N]}
+	}
+	x.own, x.changed = nil, true // KeepOlder adds images.
+	x.held.copied += uint64(read.N)
+	x.h.counters.copied.Add(int64(read.N))
+	_, err := x.ask(x.held, target, x.start, write, &send)
+	return err
+}

@@ -1,0 +1,36 @@
+// Package snapshot makes, lists and destroys the snapshots of a file system, and follows their schedule. It runs beside the
+// MDT, after recovery. Packages history and undo keep the old metadata and data, and package mdd shows them.
+//
+// # Words
+//
+// Those of packages history and undo, and:
+//
+//   - attempt: one try at a cut, with an epoch of its own.
+//   - pending: cut, but not stored or shown yet. A pending snapshot is forgotten when the MDT stops.
+//   - order: the list of snapshots as the OSTs are told it. Its serial rises with each change.
+//   - keeper: the inode of a removed file whose objects a snapshot still needs.
+//
+// # The way of a snapshot
+//
+//  1. Write-back clients send what they have deferred, and the new epoch is committed.
+//  2. Each OST that is up holds new changes, lets the running ones end, and cuts.
+//  3. While all of them hold, the MDT cuts, between two transactions.
+//  4. The OSTs are released. Each says whether its hold has lasted, once its cut is on disk.
+//  5. The healer aligns the copies of the files that were being written.
+//  6. The snapshot's record is committed, and then clients see it.
+//
+// # Invariants
+//
+// There is a moment at which all targets have cut and none has made a later change. So a snapshot never has an effect
+// without its cause.
+//
+// All that a shown snapshot has is on disk, and is the same on each copy that serves it.
+//
+// A snapshot's removal is on disk before its images go. Epochs never repeat.
+//
+// An OST that has confirmed an epoch is never told that it has missed it, so it notices if it has forgotten one.
+//
+// # Lock order
+//
+// Manager.turn, held across a create; Manager.editing, held across a commit; then osts.mu or scheduler.mu.
+package snapshot

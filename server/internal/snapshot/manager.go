@@ -1,0 +1,264 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/snapshots"
+	"github.com/strakefs/strake/server/internal/history"
+	"github.com/strakefs/strake/server/internal/rebuild"
+	"github.com/strakefs/strake/server/osp"
+	"github.com/strakefs/strake/server/target"
+	"github.com/strakefs/strake/store"
+)
+
+// Format is the first on-disk format with snapshots.
+const Format = 5
+
+// MDT is what this package needs of the metadata target; mdt.Snapshots is one.
+type MDT interface {
+	Catalog() *history.Catalog
+	FlushClients(ctx context.Context) error
+	Open() (written []fid.FID, slots map[fid.Slot]bool)
+	Recall(ctx context.Context, slots ...fid.Slot) error
+	IsNeeded(f fid.FID) bool
+	EndKeeper(ctx context.Context, f fid.FID) error
+}
+
+// Options of a Manager. All are required, except Stats.
+type Options struct {
+	// Name is the MDT's.
+	Name, FSName string
+	Device       store.Device
+	// Starts is the device's start count.
+	Starts uint64
+	MDT    MDT
+	OSTs   *osp.Set
+	Healer *rebuild.Healer
+	// Format returns the highest on-disk format that may be stored.
+	Format func() uint64
+	Clock  func() time.Time
+	Log    *slog.Logger
+	Stats  *stats.Registry
+}
+
+// Manager is the snapshots of one file system. Its methods may be called concurrently.
+type Manager struct {
+	o         Options
+	life      context.Context
+	catalog   *history.Catalog
+	osts      *osts
+	scheduler *scheduler
+	sweeps    chan struct{}
+	making    atomic.Pointer[string]
+	turn      *semaphore.Weighted
+	editing   sync.Mutex
+}
+
+// New makes a manager that lives until ctx ends, and enters its parameters. Run must follow.
+func New(ctx context.Context, o Options) (*Manager, error) {
+	if o.Stats == nil {
+		o.Stats = stats.NewRegistry()
+	}
+	m := &Manager{o: o, life: ctx, catalog: o.MDT.Catalog(), sweeps: make(chan struct{}, 1), turn: semaphore.NewWeighted(1)}
+	var err error
+	if m.osts, err = newOSTs(ctx, &m.o); err != nil {
+		return nil, err
+	}
+	m.scheduler = newScheduler(m)
+	base, label := "mdt."+o.Name+".snapshot", stats.Label{Name: "target", Value: o.Name}
+	o.Stats.Func(base+"s", "Snapshots of the file system.",
+		func() int64 { return int64(len(m.catalog.List().Shown())) }, stats.Metric("strake_snapshots"), label)
+	o.Stats.Func(base+"_newest", "When the newest snapshot was made, in Unix seconds; 0 without one.",
+		m.newestSec, stats.Metric("strake_snapshot_newest_seconds"), label)
+	return m, nil
+}
+
+func (m *Manager) newestSec() int64 {
+	shown := m.catalog.List().Shown()
+	if len(shown) == 0 {
+		return 0
+	}
+	return shown[len(shown)-1].MadeNs / int64(time.Second)
+}
+
+// Run works from the end of the MDT's recovery until the manager's context ends.
+func (m *Manager) Run() {
+	if m.awaitRecovery(m.life) != nil || !m.o.OSTs.AwaitConfirmed(m.life) {
+		return
+	}
+	if m.catalog.List().Highest > 0 {
+		signal(m.sweeps)
+	}
+	var all sync.WaitGroup
+	all.Go(m.osts.run)
+	all.Go(m.scheduler.run)
+	m.runSweeps()
+	all.Wait()
+}
+
+func (m *Manager) awaitRecovery(ctx context.Context) error {
+	select {
+	case <-m.o.OSTs.Recovered():
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+// Obey carries out an order, and returns the status afterwards.
+func (m *Manager) Obey(ctx context.Context, o snapshots.Order) (snapshots.Status, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(m.life, cancel)()
+	var err error
+	switch {
+	case o.FSName != "" && o.FSName != m.o.FSName:
+		err = status.Errorf(status.NotExist, "the file system here is %s, not %.80q", m.o.FSName, o.FSName)
+	case o.Verb == snapshots.List:
+		m.osts.refresh(ctx)
+	case o.Verb == snapshots.Create && o.Preview:
+		err = m.mayCreate(o.Name)
+	case o.Verb == snapshots.Create:
+		err = m.create(ctx, o.Name, "")
+	case o.Verb == snapshots.Destroy && o.Preview:
+		_, err = m.mayDestroy(o.Name)
+	case o.Verb == snapshots.Destroy:
+		err = m.destroy(ctx, o.Name)
+	case o.Verb != snapshots.Peek:
+		err = status.Errorf(status.NotSupport, "snapshots have no order %.40q", o.Verb)
+	}
+	if err != nil {
+		return snapshots.Status{}, err
+	}
+	return m.Status()
+}
+
+var errDamaged = status.Errorf(status.IO, "the MDT's list of snapshots is damaged: run strake check --repair on the stopped MDT")
+
+func (m *Manager) mayDestroy(name string) (*history.Snapshot, error) {
+	if s := m.catalog.List().Named(name); s != nil {
+		return s, nil
+	}
+	return nil, snapshots.NotFound(name)
+}
+
+// destroy removes a snapshot. Its space returns in the background. It needs no room on any disk.
+func (m *Manager) destroy(ctx context.Context, name string) error {
+	if err := m.awaitRecovery(ctx); err != nil {
+		return err
+	}
+	m.editing.Lock()
+	s, err := m.mayDestroy(name)
+	if err == nil {
+		err = m.commit(func(tx *store.Tx) { m.catalog.Delete(tx, s) })
+	}
+	if err == nil {
+		m.forget(s.Epoch)
+	}
+	m.editing.Unlock()
+	if err != nil {
+		return err
+	}
+	m.o.Log.Info("snapshot destroyed", "name", name)
+	return m.recall(ctx, s.Slot, fid.SlotList)
+}
+
+// forget takes a snapshot that is not on disk out of the list.
+func (m *Manager) forget(epoch fid.Epoch) {
+	m.catalog.Set(epoch, nil)
+	m.osts.reorder()
+	signal(m.sweeps)
+}
+
+// recall makes the clients drop what they have cached in slots. That goes on if ctx ends first.
+func (m *Manager) recall(ctx context.Context, slots ...fid.Slot) error {
+	if err := m.o.MDT.Recall(ctx, slots...); err != nil && ctx.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+// commit publishes what edit adds to a transaction, and waits until that is on disk. Only the MDT's end interrupts it,
+// so that memory follows the disk.
+func (m *Manager) commit(edit func(*store.Tx)) error {
+	tx := m.o.Device.Begin(env.New())
+	edit(tx)
+	n, err := target.Publish(m.o.Device, tx)
+	if err != nil {
+		return err
+	}
+	return m.o.Device.WaitCommitted(m.life, n)
+}
+
+// Status describes the snapshots, with the space that the OSTs have told last.
+func (m *Manager) Status() (snapshots.Status, error) {
+	list := m.catalog.List()
+	st := snapshots.Status{FSName: m.o.FSName, Snapshots: []snapshots.Info{}, Damaged: list.Damaged}
+	st.Schedule, st.Overdue = m.scheduler.status()
+	if name := m.making.Load(); name != nil {
+		st.Making = *name
+	}
+	for _, s := range list.Shown() {
+		st.Snapshots = append(st.Snapshots, m.describe(s))
+	}
+	own, err := m.catalog.Book.Usage()
+	space, other := m.o.Device.Statfs()
+	if err = errors.Join(err, other); err != nil {
+		return st, err
+	}
+	st.Tightest = &snapshots.Space{Target: m.o.Name, Total: int64(space.Total), Free: int64(space.Avail)}
+	for _, usage := range append(m.osts.describe(&st), own) {
+		for epoch, bytes := range usage {
+			// The images of an epoch are those of the newest snapshot up to it.
+			if k := min(len(list.Epochs.Within(0, epoch)), len(st.Snapshots)); k > 0 {
+				st.Snapshots[k-1].Bytes += max(bytes, 0)
+				st.Bytes += max(bytes, 0)
+			} else {
+				st.Freeing += max(bytes, 0)
+			}
+		}
+	}
+	if len(list.All) == 0 {
+		st.Unaware = nil
+	}
+	return st, nil
+}
+
+func (m *Manager) describe(s *history.Snapshot) snapshots.Info {
+	info := snapshots.Info{Name: s.Name, Made: time.Unix(0, s.MadeNs).UTC(), Class: s.Class}
+	for ost := range s.Missed {
+		info.Missed = append(info.Missed, m.ostName(ost))
+	}
+	slices.Sort(info.Missed)
+	return info
+}
+
+func (m *Manager) ostName(ost layout.OSTIndex) string { return osp.TargetName(m.o.FSName, ost) }

@@ -1,0 +1,307 @@
+package snapshot
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/snapshots"
+	"github.com/strakefs/strake/server/internal/history"
+	"github.com/strakefs/strake/server/osp"
+	"github.com/strakefs/strake/server/target"
+	"github.com/strakefs/strake/store"
+)
+
+const (
+	// followWait bounds a request that tells an OST the list. followRetry is the pause after one has failed.
+	followWait  = 20 * time.Second
+	followRetry = time.Second
+	// usageEvery is how often an OST with history is asked for its space, and listWait how long a listing waits for that.
+	usageEvery = 30 * time.Second
+	listWait   = 2 * time.Second
+	// downEvery is how often a request looks whether its OST has gone down.
+	downEvery = 200 * time.Millisecond
+)
+
+// keyConfirmed is the key in the book whose value has, as JSON, the highest epoch that each OST has confirmed.
+const keyConfirmed = 'a'
+
+// order is the list of snapshots at one moment.
+type order struct {
+	serial     uint64
+	list       *history.List
+	keepOthers bool
+}
+
+// osts keeps the OSTs' lists of snapshots up to date, and gathers their space.
+type osts struct {
+	life    context.Context
+	o       *Options
+	book    history.Book
+	wake    chan struct{}
+	running sync.WaitGroup
+
+	mu    sync.Mutex
+	order order // guarded by mu
+	// cutting says that OSTs may have a cut that the list lacks, so the order must not change; guarded by mu
+	cutting   bool
+	confirmed map[layout.OSTIndex]fid.Epoch // guarded by mu
+	unsaved   bool                          // confirmed has changed; guarded by mu
+	states    map[*osp.OSP]*ostState        // guarded by mu
+}
+
+// ostState is what an OST has replied last.
+type ostState struct {
+	serial, instance uint64
+	usage            history.Usage
+	// next is when it is asked again in any case, or zero for never. busy says that it is being asked.
+	next   time.Time
+	failed bool
+	busy   bool
+}
+
+func newOSTs(life context.Context, o *Options) (*osts, error) {
+	s := &osts{
+		life: life, o: o, book: o.MDT.Catalog().Book, wake: make(chan struct{}, 1),
+		order: order{serial: o.Starts << store.CountBits}, confirmed: map[layout.OSTIndex]fid.Epoch{}, states: map[*osp.OSP]*ostState{},
+	}
+	s.reorder()
+	_, err := s.book.Each(keyConfirmed, func(_, value []byte) {
+		_ = json.Unmarshal(value, &s.confirmed) // The OSTs confirm their epochs again.
+	})
+	return s, err
+}
+
+// reorder follows a change of the list.
+func (s *osts) reorder() {
+	_, restored := s.o.OSTs.Restored()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.cutting {
+		list := s.o.MDT.Catalog().List()
+		s.order = order{serial: s.order.serial + 1, list: list, keepOthers: restored || list.Damaged}
+		signal(s.wake)
+	}
+}
+
+// beginCut returns the order that goes with a cut. It overtakes the present one. endCut must follow.
+func (s *osts) beginCut() order {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cutting = true
+	o := s.order
+	o.serial++
+	return o
+}
+
+func (s *osts) endCut() {
+	s.mu.Lock()
+	s.cutting = false
+	s.order.serial += 2 // It overtakes that of beginCut.
+	s.order.list = s.o.MDT.Catalog().List()
+	s.mu.Unlock()
+	signal(s.wake)
+}
+
+// highest is the highest epoch that an OST has told of. After a restore it is above the MDT's.
+func (s *osts) highest() (highest fid.Epoch) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, epoch := range s.confirmed {
+		highest = max(highest, epoch)
+	}
+	return highest
+}
+
+// request is an order as one OST is told it.
+func (s *osts) request(o order, ost layout.OSTIndex) *wirepb.SnapshotRequest {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	q := &wirepb.SnapshotRequest{Serial: o.serial, KeepOthers: o.keepOthers}
+	for _, snapshot := range o.list.All {
+		c := &wirepb.SnapshotRequest_Cut{Epoch: uint32(snapshot.Epoch)}
+		switch transno, missed := snapshot.Missed[ost]; {
+		case snapshot.Epoch <= s.confirmed[ost]:
+		case missed:
+			c.Part, c.Transno = wirepb.SnapshotRequest_Cut_MISSED, transno
+		default:
+			c.Part = wirepb.SnapshotRequest_Cut_EARLIER
+		}
+		q.Cuts = append(q.Cuts, c)
+	}
+	return q
+}
+
+var errDown = errors.New("it has gone down")
+
+// send sends a request, and notes what the reply tells. It ends when the OST goes down.
+func (s *osts) send(ctx context.Context, o *osp.OSP, wait time.Duration, q *wirepb.SnapshotRequest) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	go func() { // It ends with ctx.
+		for sleep(ctx, downEvery) == nil {
+			if !o.Status().Up || s.life.Err() != nil {
+				stop(errDown)
+			}
+		}
+	}()
+	var reply wirepb.SnapshotReply
+	r := rpc.Request{Op: wire.OpSnapshot, Body: q, Reply: &reply}
+	if err := o.Do(ctx, &r); err != nil {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st := s.stateLocked(o)
+	st.usage = history.Usage{}
+	for i, epoch := range reply.Epochs[:min(len(reply.Epochs), len(reply.Bytes))] {
+		st.usage[fid.Epoch(epoch)] = reply.Bytes[i]
+	}
+	if q.Verb == wirepb.SnapshotRequest_FOLLOW {
+		st.serial, st.instance = q.Serial, r.Instance
+	}
+	if highest := min(fid.Epoch(reply.Highest), fid.MaxEpoch); highest > s.confirmed[o.Index()] {
+		s.confirmed[o.Index()], s.unsaved = highest, true
+	}
+	return nil
+}
+
+func (s *osts) stateLocked(o *osp.OSP) *ostState {
+	if s.states[o] == nil {
+		s.states[o] = &ostState{}
+	}
+	return s.states[o]
+}
+
+// putConfirmed adds the confirmed epochs to tx. Transactions must be published in the order of these calls, or the record
+// falls behind until the next change, which only makes it say less.
+func (s *osts) putConfirmed(tx *store.Tx) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	value, _ := json.Marshal(s.confirmed) // It has only numbers.
+	tx.Put(s.book.Table, []byte{keyConfirmed}, value)
+	s.unsaved = false
+}
+
+// run tells each OST the list when either has changed, until the life ends.
+func (s *osts) run() {
+	defer s.running.Wait()
+	tick := time.NewTicker(followRetry)
+	defer tick.Stop()
+	for s.life.Err() == nil {
+		changed := s.o.OSTs.Changed()
+		_, restored := s.o.OSTs.Restored()
+		s.mu.Lock()
+		outdated, unsaved := s.order.keepOthers != (restored || s.order.list.Damaged), s.unsaved && !s.cutting
+		s.mu.Unlock()
+		if outdated {
+			s.reorder()
+		}
+		if unsaved && s.o.Format() >= Format {
+			tx := s.o.Device.Begin(env.New())
+			s.putConfirmed(tx)
+			_, _ = target.Publish(s.o.Device, tx) // A device that has stopped says so itself.
+		}
+		for _, o := range s.o.OSTs.OSTs() {
+			if s.claim(o) {
+				s.running.Go(func() { s.follow(o) })
+			}
+		}
+		select {
+		case <-changed:
+			_ = sleep(s.life, time.Duration(len(s.o.OSTs.OSTs()))*10*time.Microsecond) // Many OSTs change at once.
+		case <-s.wake:
+		case <-tick.C:
+		case <-s.life.Done():
+		}
+	}
+}
+
+// claim reports whether an OST has to be told the list now, and marks it busy.
+func (s *osts) claim(o *osp.OSP) bool {
+	if !o.KeepsHistory() {
+		return false
+	}
+	is := o.Status()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st := s.stateLocked(o)
+	behind := !st.failed && (st.serial != s.order.serial || st.instance != is.Instance)
+	if !is.Up || st.busy || s.cutting || !behind && (st.next.IsZero() || time.Now().Before(st.next)) {
+		return false
+	}
+	st.busy = true
+	return true
+}
+
+func (s *osts) follow(o *osp.OSP) {
+	err := s.tell(s.life, o, followWait)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st := s.stateLocked(o)
+	st.busy, st.failed, st.next = false, err != nil, time.Time{}
+	switch {
+	case err != nil:
+		st.next = time.Now().Add(followRetry / 2)
+	case st.serial != s.order.serial:
+		signal(s.wake)
+	case len(s.order.list.All) > 0 || len(st.usage) > 0:
+		st.next = time.Now().Add(usageEvery)
+	}
+}
+
+func (s *osts) tell(ctx context.Context, o *osp.OSP, wait time.Duration) error {
+	s.mu.Lock()
+	now := s.order
+	s.mu.Unlock()
+	return s.send(ctx, o, wait, s.request(now, o.Index()))
+}
+
+// refresh asks the OSTs that are up for their space. One that is slow keeps its last figures.
+func (s *osts) refresh(ctx context.Context) {
+	select {
+	case <-s.o.OSTs.Recovered():
+	default:
+		return
+	}
+	var all sync.WaitGroup
+	for _, o := range s.o.OSTs.OSTs() {
+		if o.KeepsHistory() && o.Status().Up {
+			all.Go(func() { _ = s.tell(ctx, o, listWait) })
+		}
+	}
+	all.Wait()
+}
+
+// describe adds the OSTs that are too old or short of space to a status, and returns the usage of all.
+func (s *osts) describe(to *snapshots.Status) (all []history.Usage) {
+	for _, o := range s.o.OSTs.OSTs() {
+		st := o.Status()
+		if st.Up && !o.KeepsHistory() {
+			to.Unaware = append(to.Unaware, st.Name)
+		}
+		s.mu.Lock()
+		if state := s.states[o]; state != nil {
+			all = append(all, state.usage) // It is replaced, never changed.
+		}
+		s.mu.Unlock()
+		space := snapshots.Space{Target: st.Name, Total: int64(st.Space.TotalBytes), Free: int64(st.Space.AvailBytes)}
+		if st.Up && st.Active && space.Total > 0 && space.FreeShare() < to.Tightest.FreeShare() {
+			to.Tightest = &space
+		}
+	}
+	return all
+}

@@ -1,0 +1,257 @@
+package undo
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/history"
+)
+
+// HoldTime is how long a cut may keep changes waiting.
+const HoldTime = 800 * time.Millisecond
+
+// Part is an OST's part in a snapshot.
+type Part byte
+
+// The parts.
+const (
+	// Made: the OST has made the cut. In an Order it stands for every cut that the OST has confirmed.
+	Made Part = iota
+	// Late: it was absent.
+	Late
+	// lost: it has made the cut and does not remember it, or has heard of a later one first.
+	lost
+	// Before: the snapshot is older than the OST, and has nothing on it. Only an Order says so.
+	Before
+)
+
+// Cut is a snapshot as one OST knows it. Its record in the book has the key "c" and the epoch, and as its value the part
+// (1 byte) and the transno (8).
+type Cut struct {
+	Epoch fid.Epoch
+	Part  Part
+	// Transno is the last change that certainly precedes the snapshot. Of a lost cut it is when the loss was noticed.
+	Transno uint64
+}
+
+const keyCut = 'c'
+
+func cutKey(epoch fid.Epoch) []byte { return history.AppendEpoch([]byte{keyCut}, epoch) }
+
+// state is never changed once it is in use.
+type state struct {
+	cuts    []Cut // in order of epoch
+	epochs  history.Epochs
+	highest fid.Epoch
+	losses  []history.Loss
+	// replaced is closed when there is a newer state.
+	replaced chan struct{}
+}
+
+func loadState(book history.Book) (*state, error) {
+	st := &state{replaced: make(chan struct{})}
+	var err error
+	if st.highest, err = book.Highest(); err != nil {
+		return nil, err
+	}
+	if st.losses, err = book.Losses(); err != nil {
+		return nil, err
+	}
+	_, err = book.Each(keyCut, func(key, value []byte) { // The MDT brings a damaged one back as lost.
+		if _, epoch := history.SplitEpoch(key); len(value) == 9 && Part(value[0]) <= lost {
+			st.add(Cut{Epoch: epoch, Part: Part(value[0]), Transno: binary.BigEndian.Uint64(value[1:])})
+		}
+	})
+	return st, err
+}
+
+func (st *state) clone() *state {
+	return &state{
+		cuts: slices.Clone(st.cuts), epochs: slices.Clone(st.epochs), highest: st.highest, losses: slices.Clone(st.losses),
+		replaced: make(chan struct{}),
+	}
+}
+
+func (st *state) add(c Cut) {
+	i, _ := slices.BinarySearch(st.epochs, c.Epoch)
+	st.cuts = slices.Insert(st.cuts, i, c)
+	st.epochs = slices.Insert(st.epochs, i, c.Epoch)
+	st.highest = max(st.highest, c.Epoch)
+}
+
+// cut returns the cut of an epoch, or nil.
+func (st *state) cut(epoch fid.Epoch) *Cut {
+	if i, found := slices.BinarySearch(st.epochs, epoch); found {
+		return &st.cuts[i]
+	}
+	return nil
+}
+
+// isSound reports whether the version of an object that has the header h is not void in a cut.
+func (st *state) isSound(id fid.ObjectID, c *Cut, h *header) bool {
+	vouchedAfter := func(transno uint64) bool { return h.trust == trustVouched && h.transno > transno }
+	for i := range st.losses {
+		l := &st.losses[i]
+		if !vouchedAfter(l.Transno) && l.Affects(ImagesName, objectKey(id, keyHeader), objectKey(id, keyEnd), c.Epoch) {
+			return false
+		}
+	}
+	if c.Part == lost {
+		return vouchedAfter(c.Transno)
+	}
+	return h.trust == trustVouched || h.trust == trustOwn && h.transno <= c.Transno
+}
+
+func (s *Store) replaceLocked(next *state) { close(s.state.Swap(next).replaced) }
+
+// Order is the MDT's list of snapshots.
+type Order struct {
+	// Serial rises with each new list. An older order is refused.
+	Serial uint64
+	// Cuts are in order of epoch. The transno counts for those that are Late.
+	Cuts []Cut
+	// KeepOthers keeps the snapshots that are not listed. An MDT that was restored does not know them all.
+	KeepOthers bool
+}
+
+var errOvertaken = status.Errorf(status.Again, "it has a newer list of snapshots")
+
+// Follow makes the OST's cuts those of an order, and returns when they are on disk.
+func (s *Store) Follow(ctx context.Context, o Order) error {
+	s.updating.Lock()
+	defer s.updating.Unlock()
+	if o.Serial < s.serial {
+		return errOvertaken
+	}
+	s.serial = o.Serial
+	apply := func() error { return s.apply(o, 0) }
+	var err error
+	if known := s.state.Load().epochs; slices.ContainsFunc(o.Cuts, func(c Cut) bool { return !known.Has(c.Epoch) }) {
+		var c *closure
+		c, err = s.barrier.close(ctx, HoldTime, apply)
+		s.barrier.open(c)
+	} else {
+		err = apply()
+	}
+	if err != nil {
+		return err
+	}
+	return s.o.Device.WaitCommitted(ctx, s.o.Device.Last())
+}
+
+// Hold follows an order, makes a new cut, and holds all changes until Release, or for HoldTime.
+func (s *Store) Hold(ctx context.Context, o Order, epoch fid.Epoch) (err error) {
+	s.updating.Lock()
+	defer s.updating.Unlock()
+	switch highest := s.state.Load().highest; {
+	case o.Serial < s.serial:
+		return errOvertaken
+	case epoch <= highest:
+		return status.Errorf(status.Again, "it has had the epoch %d already", highest)
+	}
+	s.serial = o.Serial
+	s.held = epoch
+	s.holding, err = s.barrier.close(ctx, HoldTime, func() error { return s.apply(o, epoch) })
+	return err
+}
+
+// Release lets changes go on, and returns when the cut is on disk with all before it. It fails if the hold has not
+// lasted until now.
+func (s *Store) Release(ctx context.Context, epoch fid.Epoch) error {
+	s.updating.Lock()
+	lasted := s.held == epoch && s.barrier.open(s.holding)
+	s.updating.Unlock()
+	if !lasted {
+		return status.Errorf(status.Again, "it could not hold its writes until all targets were ready")
+	}
+	if err := s.ofd.Transnos.Wait(ctx, cmp.Or(s.state.Load().cut(epoch), new(Cut)).Transno); err != nil {
+		return err
+	}
+	return s.o.Device.WaitCommitted(ctx, s.o.Device.Last())
+}
+
+// apply publishes the cuts of an order, and a new one unless its epoch is 0.
+// Precondition: no change runs, if there are cuts to add.
+func (s *Store) apply(o Order, epoch fid.Epoch) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	was := s.state.Load()
+	next := was.clone()
+	next.cuts, next.epochs = nil, nil
+	tx := s.o.Device.Begin(env.New())
+	needsSweep := false
+	for _, c := range was.cuts {
+		i := slices.IndexFunc(o.Cuts, func(listed Cut) bool { return listed.Epoch == c.Epoch })
+		if i >= 0 && o.Cuts[i].Part == Late && c.Part == Made { // A restored MDT has given the epoch to another snapshot.
+			continue
+		}
+		if i >= 0 || o.KeepOthers {
+			next.add(c)
+			continue
+		}
+		tx.Delete(s.book.Table, cutKey(c.Epoch))
+		needsSweep = true
+	}
+	add := func(c Cut) {
+		next.add(c)
+		tx.Put(s.book.Table, cutKey(c.Epoch), binary.BigEndian.AppendUint64([]byte{byte(c.Part)}, c.Transno))
+		s.book.PutHighest(tx, next.highest)
+	}
+	for _, c := range o.Cuts {
+		if next.epochs.Has(c.Epoch) {
+			continue
+		}
+		switch {
+		case c.Part == Made, c.Epoch <= was.highest:
+			c.Part, c.Transno = lost, s.ofd.Transnos.Newest()
+			s.o.Log.Warn("this OST does not have the history of a snapshot: files with other copies are repaired, "+
+				"and the others give EIO in that snapshot", "target", s.o.Name, "epoch", c.Epoch)
+		case c.Part == Before:
+			c.Part, c.Transno = Made, s.ofd.Transnos.Newest()
+		}
+		add(c)
+		needsSweep = true
+	}
+	if epoch != 0 {
+		add(Cut{Epoch: epoch, Transno: s.ofd.Transnos.Next()})
+	}
+	if tx.Empty() {
+		return nil
+	}
+	if _, err := s.publish(tx); err != nil {
+		return err
+	}
+	s.replaceLocked(next)
+	if needsSweep {
+		s.wakeSweep()
+	}
+	return nil
+}
+
+// noticeTime is how long a request waits for the MDT to tell of a snapshot that the OST has missed.
+const noticeTime = 30 * time.Second
+
+// AwaitEpoch waits until the OST has heard of an epoch.
+func (s *Store) AwaitEpoch(ctx context.Context, e *env.Env, epoch fid.Epoch) error {
+	st := s.state.Load()
+	if epoch <= st.highest {
+		return nil
+	}
+	e.WillWait()
+	ctx, cancel := context.WithTimeout(ctx, noticeTime)
+	defer cancel()
+	for ; epoch > st.highest; st = s.state.Load() {
+		select {
+		case <-st.replaced:
+		case <-ctx.Done():
+			return status.Errorf(status.IO, "%s has not heard of the snapshot with the epoch %d", s.o.Name, epoch)
+		}
+	}
+	return nil
+}

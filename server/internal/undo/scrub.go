@@ -1,0 +1,150 @@
+package undo
+
+import (
+	"bytes"
+	"context"
+	"errors"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/history"
+	"github.com/strakefs/strake/server/internal/ofd"
+)
+
+// verifyBytes is about how much one call of Verify reads.
+const verifyBytes = 4 * segmentBytes
+
+// VerifyBytes is about how much one pass of Verify reads.
+func (s *Store) VerifyBytes() (total int64) {
+	usage, _ := s.book.Usage() // It is an estimate.
+	for _, size := range usage {
+		total += max(size, 0)
+	}
+	return total
+}
+
+// Verify reads the next few MiB of images, and reports their damage. A pass begins with an empty cursor, and is complete
+// when next is nil.
+func (s *Store) Verify(ctx context.Context, cursor []byte) (next []byte, readBytes int64, err error) {
+	e := env.New()
+	for ; readBytes < verifyBytes && ctx.Err() == nil; e.Reset() {
+		key, err := s.firstKey(e, cursor, nil)
+		if key == nil {
+			return nil, readBytes, err
+		}
+		cursor = append(key, 0)
+		n, err := s.verifyRecord(e, key)
+		if err != nil && !isFinding(err) {
+			return nil, readBytes, err
+		}
+		readBytes += max(n, blockBytes)
+	}
+	return cursor, readBytes, ctx.Err()
+}
+
+// isFinding reports whether err concerns one object: it is damaged, outdated or gone.
+func isFinding(err error) bool {
+	return errors.Is(err, status.IO) || errors.Is(err, status.NotExist) || ofd.IsOutdated(err)
+}
+
+// verifyRecord verifies the header or the images with a key, and returns how much it has read.
+func (s *Store) verifyRecord(e *env.Env, key []byte) (int64, error) {
+	id, err := fid.ObjectFromKey(key)
+	if err != nil {
+		return 0, nil
+	}
+	p, err := s.acquire(e, id, false)
+	if err != nil {
+		return 0, err
+	}
+	defer p.release(false)
+	if len(key) != len(segmentKey(id, 0, 0)) {
+		return 0, p.checkVersions()
+	}
+	_, epoch := history.SplitEpoch(key)
+	return p.verifySegment(decodeSegment(key, nil).index, epoch)
+}
+
+// checkVersions reports the object if a version is void. A version of an object that had never been written is left out:
+// its file is most likely younger than the snapshot.
+func (p *past) checkVersions() error {
+	for i := range p.state.cuts {
+		c := &p.state.cuts[i]
+		if h := p.headerAt(c.Epoch); !p.isSound(c) && (h.size > 0 || h.transno > 0) {
+			return p.report(0, detailVoid)
+		}
+	}
+	return nil
+}
+
+// verifySegment reads those images of a record that a snapshot needs.
+func (p *past) verifySegment(index uint64, epoch fid.Epoch) (int64, error) {
+	list, err := p.s.layers(p.e, p.id, index, 0)
+	if err != nil {
+		return 0, err
+	}
+	seg := list.at(index, epoch)
+	var needed Blocks
+	for _, snapshot := range p.state.epochs.Within(0, epoch) {
+		size := p.headerAt(snapshot).size
+		for i := range segmentBlocks {
+			if seg.offset(i) < size && list.image(i, snapshot) == seg {
+				needed.Add(i)
+			}
+		}
+	}
+	c, err := p.read(index, &needed, list, epoch)
+	if err != nil {
+		return 0, err
+	}
+	return seg.dataBytes(), p.checkRead(index, c, list, epoch)
+}
+
+// Recheck reports whether an object's history is damaged. It begins at the offset where damage was found, so it reads
+// little while that is there.
+func (s *Store) Recheck(ctx context.Context, id fid.ObjectID, offset uint64) (damaged bool, err error) {
+	e, start := env.New(), segmentKey(id, offset/segmentBytes, 0)
+	p, err := s.acquire(e, id, false)
+	if err == nil {
+		err = p.checkVersions()
+		p.release(false)
+	}
+	if err == nil {
+		err = s.verifyRecords(ctx, e, start, objectKey(id, keyEnd))
+	}
+	if err == nil {
+		err = s.verifyRecords(ctx, e, objectKey(id, keySegment), start)
+	}
+	if isFinding(err) {
+		return errors.Is(err, status.IO), nil
+	}
+	return false, err
+}
+
+// verifyRecords verifies the records in [from, to), up to the first error.
+func (s *Store) verifyRecords(ctx context.Context, e *env.Env, from, to []byte) error {
+	for ; ctx.Err() == nil; e.Reset() {
+		key, err := s.firstKey(e, from, to)
+		if key == nil {
+			return err
+		}
+		if _, err := s.verifyRecord(e, key); err != nil {
+			return err
+		}
+		from = append(key, 0)
+	}
+	return ctx.Err()
+}
+
+// firstKey returns the first key in [from, to) of the table of images. It is nil if there is none, or an error.
+func (s *Store) firstKey(e *env.Env, from, to []byte) (first []byte, err error) {
+	err = s.scan(e, from, to, func(key, _ []byte) bool {
+		first = bytes.Clone(key)
+		return false
+	})
+	if err != nil {
+		return nil, err
+	}
+	return first, nil
+}

@@ -1,0 +1,26 @@
+package server
+
+import (
+	"context"
+
+	"github.com/strakefs/strake/internal/snapshots"
+	"github.com/strakefs/strake/server/internal/snapshot"
+)
+
+const verbSnapshots = "snapshots"
+
+// Snapshots carries out an order about snapshots, and returns their status afterwards. It works on any replica, and has the
+// errors of AskLeader.
+func (n *Node) Snapshots(ctx context.Context, o snapshots.Order) (st snapshots.Status, err error) {
+	err = n.AskLeader(ctx, verbSnapshots, o, &st)
+	return st, err
+}
+
+// openSnapshots makes the manager of the snapshots, which run starts.
+func (m *mds) openSnapshots(fsName string) (err error) {
+	m.snapshots, err = snapshot.New(m.lifetime.ctx, snapshot.Options{
+		Name: m.name, FSName: fsName, Device: m.dev, Starts: m.dev.Starts(), MDT: m.mdt.Snapshots(), OSTs: m.objects, Healer: m.healer,
+		Format: m.groupFormat, Clock: m.n.now, Log: m.n.log, Stats: m.stats,
+	})
+	return err
+}
