@@ -1,5 +1,3 @@
-// Package snapshots has the plain values by which tools and servers speak of snapshots: names, orders, the status, the
-// schedule and its decisions, and the pages of a diff. It does no I/O.
 package snapshots
 
 import (
@@ -21,7 +19,8 @@ func CheckName(name string) error {
 		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("._-+:@", r)
 	}
 	if name == "" || len(name) > NameMax || name[0] == '.' || name[0] == '-' || strings.ContainsFunc(name, func(r rune) bool { return !allowed(r) }) {
-		return status.Errorf(status.Invalid, "%.80q cannot name a snapshot: use 1 to %d letters, digits and . _ - + : @, and begin with neither . nor -", name, NameMax)
+		return status.Errorf(status.Invalid,
+			"%.80q cannot name a snapshot: use 1 to %d letters, digits and . _ - + : @, and begin with neither . nor -", name, NameMax)
 	}
 	return nil
 }

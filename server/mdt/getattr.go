@@ -32,7 +32,7 @@ func (q *request) lookup() error {
 		if err := wire.Name(m.Name); err != nil {
 			return err
 		}
-		d, free, err := q.op.Txn.Browse(parent, m.Name)
+		d, free, err := q.op.Txn.Retention.Browse(parent, m.Name)
 		if err != nil {
 			return q.op.Deps.NotFound(q.ctx(), parent, &free, err)
 		}

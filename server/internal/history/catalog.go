@@ -150,7 +150,9 @@ type Catalog struct {
 	// cut is held shared from the decision what a transaction must retain until its publish.
 	cut  sync.RWMutex
 	list atomic.Pointer[List] // replaced with cut held
-	read [int(fid.SlotList) + 1]atomic.Bool
+	// unloaded is the list before Load.
+	unloaded List
+	read     [int(fid.SlotList) + 1]atomic.Bool
 
 	mu      sync.Mutex
 	swapped []fid.FID // guarded by mu
@@ -184,15 +186,12 @@ func (c *Catalog) Load(kv store.KV, t Tables) (err error) {
 	return err
 }
 
-// noList is that of a catalog which was not loaded.
-var noList List
-
 // List returns the present list.
 func (c *Catalog) List() *List {
 	if l := c.list.Load(); l != nil {
 		return l
 	}
-	return &noList
+	return &c.unloaded
 }
 
 // Pin returns the present list, which stays so until Unpin. Its caller must not wait in between.

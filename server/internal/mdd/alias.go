@@ -274,7 +274,8 @@ func (a aliases) entryOf(dir fid.FID, s *history.Snapshot) (d record.Dirent, the
 }
 
 // Browse is Lookup that also finds .snapshots, unless the directory has a real entry of that name, and the names in it.
-func (t *Txn) Browse(dir fid.FID, name []byte) (record.Dirent, Slot, error) {
+func (r *Retention) Browse(dir fid.FID, name []byte) (record.Dirent, Slot, error) {
+	t := r.t
 	if dir.Slot() == fid.SlotList {
 		if s := t.NS.Snapshots.ListFor(fid.SlotList).Named(string(name)); s != nil {
 			if d, there := (aliases{t}).entryOf(dir, s); there {

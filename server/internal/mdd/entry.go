@@ -178,7 +178,7 @@ func (t *Txn) RemoveEntry(dir fid.FID, d *record.Dirent) {
 
 // LeadsTo reports whether a name leads to f now.
 func (t *Txn) LeadsTo(dir fid.FID, name []byte, f fid.FID) bool {
-	d, _, err := t.Browse(dir, name)
+	d, _, err := t.Retention.Browse(dir, name)
 	return err == nil && d.Child == f
 }
 

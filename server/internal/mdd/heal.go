@@ -81,7 +81,7 @@ func (t *Txn) PublishBy(publish func() error) error {
 	if err := t.Retention.complete(list); err != nil {
 		return err
 	}
-	t.Retention.reset(t)
+	t.Retention.reset()
 	observed := len(t.layouts) > 0 && t.NS.Layouts != nil
 	if observed {
 		t.NS.Layouts.BeforePublish(t.layouts)

@@ -24,8 +24,7 @@ type Retention struct {
 	layout                   layout.Layout
 }
 
-func (r *Retention) reset(t *Txn) {
-	r.t = t
+func (r *Retention) reset() {
 	r.dying, r.swapped, r.stripped = r.dying[:0], r.swapped[:0], r.stripped[:0]
 }
 

@@ -151,7 +151,8 @@ func (t *Txn) Bind(ns *Namespace, e *env.Env) {
 	t.Charges.ns = ns
 	t.Charges.e = e
 	t.Charges.tx = nil
-	t.Retention.reset(t)
+	t.Retention.t = t
+	t.Retention.reset()
 }
 
 // Begin starts an empty transaction, and aborts one that was not published.
@@ -161,7 +162,7 @@ func (t *Txn) Begin(by Origin) {
 	t.Origin, t.Tx, t.trashed = by, t.NS.KV.Begin(t.Env), t.trashed[:0]
 	t.Died, t.Removed, t.Rewritten, t.layouts = t.Died[:0], t.Removed[:0], t.Rewritten[:0], t.layouts[:0]
 	t.Indexed.reset()
-	t.Retention.reset(t)
+	t.Retention.reset()
 	t.Charges.tx = t.Tx
 }
 

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -90,9 +91,7 @@ func (m *Manager) sweepKeepers() (failure error) {
 			if m.o.MDT.IsNeeded(f) {
 				continue
 			}
-			if err := m.o.MDT.EndKeeper(m.life, f); failure == nil {
-				failure = err
-			}
+			failure = cmp.Or(failure, m.o.MDT.EndKeeper(m.life, f))
 		}
 		from = append(history.KeeperKey(nil, page[len(page)-1]), 0)
 	}

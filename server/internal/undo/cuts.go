@@ -64,7 +64,8 @@ func loadState(book history.Book) (*state, error) {
 		return nil, err
 	}
 	_, err = book.Each(keyCut, func(key, value []byte) { // The MDT brings a damaged one back as lost.
-		if _, epoch := history.SplitEpoch(key); len(value) == 9 && Part(value[0]) <= lost {
+		_, epoch := history.SplitEpoch(key)
+		if len(value) == 9 && Part(value[0]) <= lost {
 			st.add(Cut{Epoch: epoch, Part: Part(value[0]), Transno: binary.BigEndian.Uint64(value[1:])})
 		}
 	})

@@ -163,8 +163,6 @@ func (p *past) read(index uint64, blocks *Blocks, list layers, epoch fid.Epoch) 
 	return c, nil
 }
 
-var zeroBlock [blockBytes]byte
-
 func (p *past) readLive(c *content, index uint64, first, end int) error {
 	start, size := index*segmentBytes+uint64(first)*blockBytes, p.ob.Size()
 	ext := extent.Extent{Start: start, End: min(start+uint64(end-first)*blockBytes, size)}
@@ -189,7 +187,7 @@ func (p *past) readLive(c *content, index uint64, first, end int) error {
 	c.mark(first, within, imageData)
 	var host ofd.BlockMap
 	for i := first; i < within; i++ {
-		if !bytes.Equal(c.run(i, i+1), zeroBlock[:]) {
+		if bytes.Count(c.run(i, i+1), []byte{0}) != blockBytes {
 			continue
 		}
 		if host.Kinds == nil {
@@ -317,7 +315,8 @@ func (p *past) publish() (store.Transno, error) {
 		tx.Put(table, headerKey(p.id, h.epoch), h.encode())
 	}
 	for _, seg := range p.changed {
-		if key := segmentKey(p.id, seg.index, seg.epoch); seg.isEmpty() {
+		key := segmentKey(p.id, seg.index, seg.epoch)
+		if seg.isEmpty() {
 			tx.Delete(table, key)
 		} else {
 			tx.Put(table, key, seg.encode())
