@@ -20,10 +20,10 @@ var lackingVerbs = map[string]string{
 	"debug_kernel dk debug_file df debug_daemon debug_list clear mark filter show modules": "" +
 		"read the process's log or lctl get_param events, or run strake diag",
 
-	"snapshot_create snapshot_destroy snapshot_modify snapshot_list snapshot_mount snapshot_umount": "" +
-		"use lctl backup for the metadata, and lfs trash for removed files",
+	"snapshot_modify snapshot_mount snapshot_umount": "" +
+		"a snapshot never changes, and is in .snapshots/NAME of every directory; to mount it apart, use mount -t strake mds:/FSNAME/.snapshots/NAME DIR",
 
-	"barrier_freeze barrier_thaw barrier_stat barrier_rescan": "use lctl backup, which is consistent without a barrier",
+	"barrier_freeze barrier_thaw barrier_stat barrier_rescan": "use lctl snapshot_create or lctl backup, which are consistent without a barrier",
 
 	"llog_catlist llog_info llog_print llog_cancel llog_check llog_remove lcfg_clear clear_conf fork_lcfg erase_lcfg": "" +
 		"there are no configuration logs; use lctl set_param -P [-d] and lctl del_ost",

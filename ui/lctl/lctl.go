@@ -62,6 +62,7 @@ func NewCommand(version string) *cobra.Command {
 	c.AddCommand(newScrubStart(h), newScrubStop(h), newScrubStatus(h))
 	c.AddCommand(newReplicaStatus(h), newReplicaTransfer(h), newReplicaRemove(h), newReplicaForce(h))
 	c.AddCommand(newLimitAdd(h), newLimitList(h), newLimitDel(h))
+	c.AddCommand(newSnapshotCreate(h), newSnapshotList(h), newSnapshotDestroy(h))
 	c.AddCommand(newPools(h)...)
 	c.AddCommand(newNodemaps(h)...)
 	lacking.Add(c, lackingVerbs)

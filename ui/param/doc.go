@@ -29,6 +29,7 @@
 // "tunnel" is answered by a line whose name is the address of the process's targets inside it; after the end the connection
 // carries their protocol (package rpc), and the bounds below hold for it no longer.
 // "order" is for the authority: tokens, nodes, a tool's certificate (order.go).
+// "snapshots" lists, makes and destroys snapshots (snapshots.go).
 // "group" changes the MDT's group of replicas, which the greeting describes. With a "scope", a follower passes list, get and set on
 // to the leader for the parameters that only the leader has (group.go).
 // Codes are the numbers of package status. No other operation shows a secret: there is none in the registry.

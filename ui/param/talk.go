@@ -120,6 +120,8 @@ func (t *talk) one() error {
 		return t.order(&q)
 	case opManage:
 		return t.manage(&q)
+	case opSnapshots:
+		return t.snapshots(&q)
 	case opTunnel:
 		return t.tunnel()
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/snapshots"
 )
 
 // Trail records one user's changes as events. Call its methods after a change has been accepted.
@@ -114,6 +115,17 @@ func (t Trail) Pool(verb, name string, osts []uint32, each []error) {
 	}
 	if len(osts) == 0 || len(words) > 1 {
 		t.Note("pool "+name, strings.Join(words, " "))
+	}
+}
+
+// Snapshot records the creation or destruction of a snapshot.
+func (t Trail) Snapshot(o snapshots.Order) {
+	switch {
+	case o.Preview:
+	case o.Verb == snapshots.Create:
+		t.Note("snapshot "+o.Name, "was created")
+	case o.Verb == snapshots.Destroy:
+		t.Note("snapshot "+o.Name, "was destroyed")
 	}
 }
 
