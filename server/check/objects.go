@@ -100,7 +100,11 @@ func (r *round) data(ctx context.Context, o *ostRound) error {
 		if !d.Listed {
 			i.fix = func(p *repairer) (string, error) { return p.ost(side).List(d) }
 		}
-		r.addDamage(o.find(d.ID.ID), i)
+		if d.Kind == ost.ProblemDamagedHistory { // It says nothing about the live copy.
+			r.addDamage(nil, i)
+		} else {
+			r.addDamage(o.find(d.ID.ID), i)
+		}
 	}
 	return err
 }

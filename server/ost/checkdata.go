@@ -20,11 +20,13 @@ const (
 	ProblemDamagedData ProblemKind = "damaged-data"
 	// ProblemShortObject: an object's file is shorter than its record says.
 	ProblemShortObject ProblemKind = "short-object"
+	// ProblemDamagedHistory: bytes that only snapshots have of an object are damaged or missing.
+	ProblemDamagedHistory ProblemKind = "damaged-history"
 )
 
 // Damage is a damaged object.
 type Damage struct {
-	// Kind is ProblemDamagedData, ProblemShortObject or ProblemMissingObject.
+	// Kind is ProblemDamagedData, ProblemShortObject, ProblemMissingObject or ProblemDamagedHistory.
 	Kind  ProblemKind
 	ID    fid.ObjectID
 	Owner fid.FID
@@ -93,5 +95,6 @@ func CheckData(ctx context.Context, dev store.Device, only func(fid.ObjectID) bo
 		}
 		found = append(found, d)
 	}
-	return found, nil
+	history, err := checkHistory(ctx, dev, objects, ledger)
+	return append(found, history...), err
 }

@@ -52,6 +52,8 @@ func (r *Repairer) List(d Damage) (done string, err error) {
 		kind = scrub.KindChecksum
 	case ProblemMissingObject:
 		kind = scrub.KindMissing
+	case ProblemDamagedHistory:
+		kind = scrub.KindSnapshot
 	}
 	r.ledger.Report(scrub.Entry{Key: scrub.Key{Kind: kind, File: d.Owner, Object: d.ID}, Offset: d.Offset, Detail: d.Detail})
 	return "listed for 'lfs find --damaged'; the bytes give EIO until they are overwritten", nil

@@ -1,6 +1,8 @@
 package ost
 
 import (
+	"log/slog"
+	"context"
 	"errors"
 	"slices"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/internal/undo"
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/server/internal/scrub"
 )
 
 // versions is the OST's objects as readers see them: live, or through an alias as a snapshot has them.
@@ -146,4 +149,26 @@ func orderOf(m *wirepb.SnapshotRequest) (undo.Order, error) {
 // NoteDamage adds to tx what the snapshots of a stopped OST must remember when a repair forgets damage.
 func NoteDamage(dev store.KV, tx *store.Tx, damage []store.Damage) error {
 	return undo.NoteDamage(dev, tableImages, tx, damage)
+}
+
+// checkHistory reads the images of a stopped OST, and returns the objects whose history is damaged. It changes nothing.
+func checkHistory(ctx context.Context, dev store.Device, objects *ofd.OFD, ledger *scrub.Ledger) (found []Damage, err error) {
+	seen := map[fid.ObjectID]bool{}
+	history := undo.New(ctx, undo.Options{
+		Name: "OST", Device: dev, Tables: tableImages, Log: slog.New(slog.DiscardHandler),
+		Publish: func(store.KV, *store.Tx) (store.Transno, error) { return 0, nil },
+		Report: func(d ofd.Damage) {
+			if !seen[d.Object] {
+				seen[d.Object] = true
+				_, listed := ledger.Lookup(ledgerEntry(d).Key)
+				found = append(found, Damage{Kind: ProblemDamagedHistory, ID: d.Object, Owner: d.File, Offset: d.Offset, Detail: d.Detail, Listed: listed})
+			}
+		},
+	})
+	err = history.Load(objects)
+	defer objects.Cache.Close()
+	for cursor := []byte{}; cursor != nil && err == nil && history.HasSnapshots(); {
+		cursor, _, err = history.Verify(ctx, cursor)
+	}
+	return found, err
 }

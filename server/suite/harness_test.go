@@ -133,6 +133,8 @@ type node struct {
 	cmd  *exec.Cmd
 	done chan struct{} // closed when the process has been waited for
 	err  error         // result of the wait, valid when done is closed
+	// pid is that of the last start, for goroutines that must not touch cmd.
+	pid atomic.Int64
 	// killed says that the process was ended without a warning, ever.
 	killed bool
 	// cluster is nil for a node that no cluster lists.
@@ -942,6 +944,7 @@ func (n *node) start() error {
 	}
 	done := make(chan struct{})
 	n.cmd, n.done = cmd, done
+	n.pid.Store(int64(cmd.Process.Pid))
 	go func() {
 		n.err = cmd.Wait()
 		if cmd.ProcessState.ExitCode() >= 0 { // What a killed client leaves is for its test to look at.

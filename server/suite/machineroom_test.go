@@ -15,14 +15,15 @@ import (
 )
 
 // machineRoom is the cluster of the torture: three hosts in network namespaces, each with a replica of the MDT and two OSTs on disks of
-// their own, with two copies of every file, trash and quota. A default mount and one with write-back carry the load. A third is there to die.
+// their own, with two copies of every file, trash, quota and snapshots. A default mount and one with write-back carry the load. A third is there to die.
 type machineRoom struct {
 	*replicaGroup
 	rnd   *rand.Rand
 	racks []*roomHost
 	// spare is a host for a fourth replica, or for a clone.
-	spare *replicaHost
-	load  *roomLoad
+	spare     *replicaHost
+	load      *roomLoad
+	snapshots *roomSnapshots
 	// rolledBack says that an OST was put back, and so has objects of files that were removed.
 	rolledBack bool
 }
@@ -87,6 +88,7 @@ func newMachineRoom(t *testing.T, seed uint64) *machineRoom {
 	r.lfs(t, "project", "-p", "1", "-s", r.mnt)
 	r.lfs(t, "setquota", "-p", "1", "-B", "6G", "-I", "1000000", r.mnt)
 	r.load = newRoomLoad(t, r.cluster, r.at[:2], seed)
+	r.snapshots = &roomSnapshots{machineRoom: r}
 	return r
 }
 

@@ -1,6 +1,7 @@
 package suite
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -105,7 +106,11 @@ func (r *machineRoom) torture(rounds int, inflict func(before []roomFinding)) {
 	// A page fault of the load that waits for the cluster holds a processor, and would stop this whole process at the next collection.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(16))
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	stop := r.load.startAll()
+	stopLoad, stopSnapshots := r.load.startAll(), r.snapshots.start()
+	stop := func() {
+		stopSnapshots()
+		stopLoad()
+	}
 	defer stop()
 	r.awaitRedundant()
 	findings := r.awaitHealthy()
@@ -127,6 +132,7 @@ func (r *machineRoom) torture(rounds int, inflict func(before []roomFinding)) {
 			r.ctl(r.leader(), "limit_del", "load") // It fails if the fault has lost the limit.
 		}
 		must(t, r.load.verifyCopies())
+		r.snapshots.verify(r.at[n%2], fmt.Sprint("after round ", n))
 	}
 	stop()
 	ops, syncs := r.load.operations()
@@ -184,6 +190,8 @@ func (r *machineRoom) verifyStored() {
 		r.load.verifyEverywhere("after the repair")
 	}
 	run(t, "", check...)
+	r.snapshots.finish()
+	run(t, "", check...)
 	var hosts []string
 	for _, h := range r.racks {
 		hosts = append(hosts, h.name)
@@ -191,9 +199,12 @@ func (r *machineRoom) verifyStored() {
 	if out := r.mustLctl(t, hosts, "quota", "check"); strings.Count(out, "no drift") != 1+2*roomHosts {
 		t.Errorf("a count of all files:\n%s", out)
 	}
+	r.ctl(r.leader(), "snapshot_create", "-n", "last")
+	r.snapshots.kept.add(t, r.mnt, "last")
 	r.loseEverything()
 	awaitHealed(t, r.mnt, r.status, true)
 	verifyTree(t, r.cluster, r.mnt)
+	r.snapshots.verify(r.mnt, "after the loss of all power")
 	r.client(t, 0).terminate(t)
 	for _, h := range r.members { // stopAndCompare starts the replicas without their OSTs.
 		h.terminate(t)

@@ -19,7 +19,7 @@ import (
 type threeHosts struct{ *replicaGroup }
 
 // newThreeHosts keeps the first host's MDT in firstDir, unless that is empty.
-func newThreeHosts(t *testing.T, opts clusterOptions, firstDir string) threeHosts {
+func newThreeHosts(t testing.TB, opts clusterOptions, firstDir string) threeHosts {
 	c := newCluster(t, layoutProcesses, clusterOptions{empty: true, group: true, osts: 3})
 	c.tools = opts.binary
 	c.replicated = true

@@ -28,7 +28,7 @@ var formatChanges = [formatVersion + 1]string{
 	2: "format 2: no record is rewritten; from now on the registry may hold the cluster's authority, nodemaps and removed OSTs, which older programs would not heed",
 	3: "format 3: no record is rewritten; from now on the newest entries of large folders may be in a journal, which older programs would not read",
 	4: "format 4: records gain checksums, which older programs would take for data; the target rewrites its database in the background once there is room for a copy",
-	5: "format 5: no record is rewritten; older programs would not heed replicas, mirrors, the trash, or the records that tell a current directory from an outdated one",
+	5: "format 5: no record is rewritten; older programs would not heed replicas, mirrors, the trash, snapshots, or the records that tell a current directory from an outdated one",
 }
 
 func checkFormat(version uint64) error {
