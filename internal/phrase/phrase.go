@@ -32,6 +32,16 @@ func Age(ms int64) string {
 	return fmt.Sprintf("%d days", d/(24*time.Hour))
 }
 
+// Bytes rounds a size for reading: "0.5 KiB", "2.0 GiB".
+func Bytes(n int64) string {
+	const units = "KMGTPE"
+	v, unit := float64(n)/1024, 0
+	for ; v >= 1024 && unit+1 < len(units); unit++ {
+		v /= 1024
+	}
+	return fmt.Sprintf("%.1f %ciB", v, units[unit])
+}
+
 // Printable returns a name that others chose. It is quoted, with escapes, if it holds what does not print: control
 // characters, those that turn the direction of text, or bytes that are no UTF-8.
 func Printable(name string) string {

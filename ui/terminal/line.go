@@ -10,6 +10,8 @@ import (
 	"unicode"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/internal/phrase"
 )
 
 // Patience is how long a command takes without a word, Pace how often its line is written anew.
@@ -145,16 +147,7 @@ func (l *Line) hideLocked() {
 // Bytes says how much of a number of bytes is done; a total of 0 is one that nobody knows.
 func Bytes(done, total int64) string {
 	if total <= 0 {
-		return amount(done)
+		return phrase.Bytes(done)
 	}
-	return fmt.Sprintf("%s of %s, %d %%", amount(done), amount(total), int(100*(float64(min(done, total))/float64(total))))
-}
-
-func amount(n int64) string {
-	const units = "KMGTPE"
-	v, unit := float64(n)/1024, 0
-	for ; v >= 1024 && unit+1 < len(units); unit++ {
-		v /= 1024
-	}
-	return fmt.Sprintf("%.1f %ciB", v, units[unit])
+	return fmt.Sprintf("%s of %s, %d %%", phrase.Bytes(done), phrase.Bytes(total), int(100*(float64(min(done, total))/float64(total))))
 }
