@@ -47,6 +47,11 @@ const (
 	KindCertificate      FindingKind = "certificate"
 	KindAlertUndelivered FindingKind = "alert-undelivered"
 	KindMaintenance      FindingKind = "maintenance"
+
+	KindSnapshotMissed       FindingKind = "snapshot-missed"
+	KindSnapshotSpace        FindingKind = "snapshot-space"
+	KindSnapshotsUnsupported FindingKind = "snapshots-unsupported"
+	KindSnapshotsDamaged     FindingKind = "snapshots-damaged"
 )
 
 // FindingKinds returns all kinds.
@@ -59,5 +64,6 @@ func FindingKinds() []FindingKind {
 		KindFilesLost, KindFilesDamaged, KindFilesDegraded, KindFewDomains, KindOrphans,
 		KindClient, KindEviction, KindRequestStalled, KindLockContention, KindQuota,
 		KindClock, KindTable, KindReportUnreadable, KindBackup, KindCertificate, KindAlertUndelivered, KindMaintenance,
+		KindSnapshotMissed, KindSnapshotSpace, KindSnapshotsUnsupported, KindSnapshotsDamaged,
 	}
 }

@@ -20,7 +20,8 @@
 //
 // The other files make it yellow (admin.Warning, exit status 1) at worst: requests that have waited 30 s (stalls.go),
 // silent or evicted clients (clients.go, locks.go), losses in a recovery (recovery.go), overfull caches (tables.go),
-// failed backups (backups.go), certificates that are not renewed (certificates.go) and alerts that do not arrive (upkeep.go).
+// failed backups (backups.go), certificates that are not renewed (certificates.go), alerts that do not arrive (upkeep.go),
+// and snapshots that are missed, take the last space, lack an OST's support or have a damaged list (snapshots.go).
 // A user at a quota limit (quota.go) is only a hint, since quota then works as it should.
 //
 // # Words

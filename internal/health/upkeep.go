@@ -10,7 +10,7 @@ import (
 	"github.com/strakefs/strake/internal/phrase"
 )
 
-// Upkeep is what the process that serves the MDT reports about maintenance, alerts and keys.
+// Upkeep is what the process that serves the MDT reports about maintenance, alerts, keys and snapshots.
 type Upkeep struct {
 	// Window is nil unless a host is in maintenance.
 	Window *maintenance.Window `json:"window,omitempty"`
@@ -18,9 +18,12 @@ type Upkeep struct {
 	Undelivered []alert.Listed `json:"undelivered,omitempty"`
 	// Rotating says that old keys wait to be retired.
 	Rotating bool `json:"rotating,omitempty"`
+	// Snapshots may be nil.
+	Snapshots *Snapshots `json:"snapshots,omitempty"`
 }
 
 func (u *Upkeep) findings(now time.Time) (found []admin.Finding) {
+	found = u.Snapshots.findings(now)
 	for _, d := range u.Undelivered {
 		found = append(found, admin.Warning.Finding(admin.KindAlertUndelivered, "The alert destination "+d.Name,
 			"lacks "+phrase.Count(d.Waiting, "message", "messages")+": "+d.Problem,
