@@ -22,7 +22,7 @@ await run({
   async 'each route needs the login and the CSRF token'() {
     const { paths } = await (await page.request.get(settings.url + 'api/v1/openapi.json')).json()
     const routes = Object.entries(paths).flatMap(([path, methods]) => Object.keys(methods).map((method) => [method, path]))
-      .filter(([method, path]) => /cluster|trash/.test(path) || (method !== 'get' && !path.endsWith('session')))
+      .filter(([method, path]) => /cluster|trash|snapshots/.test(path) || (method !== 'get' && !path.endsWith('session')))
     assert.ok(routes.length >= 20)
     const allAnswer = async (status) => {
       for (const [method, path] of routes) {
@@ -110,11 +110,28 @@ await run({
     await see('h1', 'The trash is empty.')
   },
 
+  async 'snapshots are made, scheduled and destroyed'() {
+    await open('snapshots')
+    await see('h1', 'There are no snapshots.')
+    assert.match(await review('Make a snapshot', 'main', { name: hostile }), /cannot name a snapshot/)
+    await press('Cancel')
+    await change('Make a snapshot', 'main', { name: 'monday' }, /Snapshot monday: none > the whole/)
+    await row('snapshots', (r) => r.Name === 'monday')
+    await shell(`cmp ../sample '.snapshots/monday/${hostile}/sub/data'`)
+    await change('Schedule', 'main', { weekly: '4', monthly: '2' }, /off > weekly:4,monthly:2/)
+    await row('snapshots', (r) => r.Class === 'monthly')
+    await see('main', 'keeps 4 weekly, 2 monthly')
+    await pictures('snapshots')
+    await change('Schedule', 'main', { weekly: '', monthly: '0' }, /weekly:4,monthly:2 > off/)
+    await change('Destroy', '#snapshots tr:has-text("monday")', null, /monday: exists > destroyed/)
+    await see('h1', '2 snapshots hold')
+  },
+
   async 'each change is an event with its user'() {
     await open('events?kind=change')
     await row('events', (r) => r['What happened'].includes('restored'))
     const events = await rows('events')
-    for (const what of ['second has joined', 'pool flash', 'nodemaps', 'rebuild_delay', 'drain requested', 'first was revoked', 'backup', '(daemon)', 'restored']) {
+    for (const what of ['second has joined', 'pool flash', 'nodemaps', 'rebuild_delay', 'drain requested', 'first was revoked', 'backup', '(daemon)', 'restored', 'monday']) {
       assert.match(events.find((r) => r['What happened'].includes(what))?.By ?? '', /admin at 127.0.0.1/, what)
     }
     await pictures('changes')

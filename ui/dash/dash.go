@@ -25,6 +25,7 @@ import (
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/internal/health"
+	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/ui/history"
 	"github.com/strakefs/strake/ui/internal/manage"
 	"github.com/strakefs/strake/ui/internal/owners"
@@ -81,6 +82,8 @@ type Options struct {
 	// Manage carries out a request about accounts, alerts or maintenance, and ChangeGroup "transfer" or "remove" for a replica. Both may be nil.
 	Manage      func(ctx context.Context, q manage.Request) (manage.Reply, error)
 	ChangeGroup func(ctx context.Context, verb, node string) error
+	// Snapshots executes a request about snapshots in the name of a user. A change goes on if ctx ends first. It may be nil.
+	Snapshots func(ctx context.Context, o snapshots.Order, by string) (snapshots.Status, error)
 	// Accounts returns who may log in beside the holder of the secrets in Dir. With fresh it waits, briefly, for the leader to confirm
 	// them. It may be nil.
 	Accounts func(ctx context.Context, fresh bool) (_ account.Book, confirmed bool)
@@ -129,10 +132,11 @@ type Server struct {
 	telling     sync.WaitGroup
 	profiling   sync.Mutex // held while a profile is taken
 
-	verdicts Verdicts
-	upkeep   upkeeper
-	usage    usageScans
-	largest  *quotas
+	verdicts  Verdicts
+	upkeep    upkeeper
+	snapshots snapshotter
+	usage     usageScans
+	largest   *quotas
 
 	changed     chan struct{} // holds a token when a change waits to be written down
 	files       disks.Writer  // of history and events
@@ -166,6 +170,7 @@ func New(opts Options) (*Server, error) {
 	s.feed.reporter = &reporter{feed: s.feed, self: opts.Self, jobs: opts.Jobs}
 	s.verdicts = Verdicts{feed: s.feed, turn: semaphore.NewWeighted(1)}
 	s.upkeep = upkeeper{do: opts.Manage, changeGroup: opts.ChangeGroup, admin: opts.Admin, self: s.feed.self, obey: s.obey, note: s.note}
+	s.snapshots = snapshotter{do: opts.Snapshots, setPermanent: s.setPermanent}
 	s.usage.browse, s.usage.byPath = opts.Browse, map[string]*usageScan{}
 	s.largest = newQuotas(opts.Largest)
 	s.register()

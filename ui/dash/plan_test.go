@@ -19,7 +19,7 @@ func TestOnlyAnMDSAdministers(t *testing.T) {
 	})
 	oss := f.join(t, Self{Name: "oss"}, stats.NewRegistry(), nil)
 	for _, r := range oss.api() {
-		if !strings.HasPrefix(r.path, "/cluster") && !strings.HasPrefix(r.path, "/trash") {
+		if !strings.HasPrefix(r.path, "/cluster") && !strings.HasPrefix(r.path, "/trash") && !strings.HasPrefix(r.path, "/snapshots") {
 			continue
 		}
 		passed, err := oss.put(t.Context(), "mds", question{Method: r.method, URL: "/api/v1" + r.path})

@@ -116,7 +116,7 @@ func TestViewerIsRefusedEveryChangingRoute(t *testing.T) {
 	if walked < 25 {
 		t.Errorf("only %d routes change something", walked)
 	}
-	for _, path := range []string{"files", "usage", "trash", "profile", "cluster"} {
+	for _, path := range []string{"files", "usage", "trash", "snapshots", "profile", "cluster"} {
 		s.want(http.StatusForbidden, http.MethodGet, "/api/v1/"+path, "", "Authorization", "Bearer "+s.viewer)
 	}
 }

@@ -67,7 +67,7 @@ function Reach() {
   if (!useStore(session)?.ownNodeOnly) return null
   return (
     <p class="reach" role="note">
-      This dashboard shows all nodes but can change only its own. For the cluster, quota, files, the trash, evictions, permanent settings and anything on another node, open the dashboard of the MDS{mds && ` on ${mds}`}.
+      This dashboard shows all nodes but can change only its own. For the cluster, quota, files, the trash, snapshots, evictions, permanent settings and anything on another node, open the dashboard of the MDS{mds && ` on ${mds}`}.
     </p>
   )
 }

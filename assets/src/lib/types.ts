@@ -921,6 +921,10 @@ export interface Revocation {
   id: string
 }
 
+export interface ScheduleChange {
+  schedule: string
+}
+
 export interface Scrub {
   damaged: Damaged[]
   damaged_files: number
@@ -988,6 +992,22 @@ export interface SiteTarget {
   space?: Space
   state: string
   tone: Tone
+}
+
+export interface SnapshotRow {
+  absentOsts?: string[]
+  bytes: number
+  class?: string
+  madeMs: number
+  name: string
+}
+
+export interface Snapshots {
+  bytes: number
+  freeingBytes: number
+  making?: string
+  schedule: string
+  snapshots: SnapshotRow[]
 }
 
 export interface Space {

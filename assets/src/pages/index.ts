@@ -12,6 +12,7 @@ import { ParamsPage } from './params'
 import { ProfilePage } from './profile'
 import { QuotaPage } from './quota'
 import { RecoveryPage } from './recovery'
+import { SnapshotsPage } from './snapshots'
 import { TargetsPage } from './targets'
 import { TrashPage } from './trash'
 
@@ -37,6 +38,7 @@ export const pages: Page[] = [
   { route: 'recovery', title: 'Recovery', topic: 'recovery', component: RecoveryPage },
   { route: 'files', title: 'Files', needsLogin: true, component: FilesPage },
   { route: 'trash', title: 'Trash', needsLogin: true, component: TrashPage },
+  { route: 'snapshots', title: 'Snapshots', needsLogin: true, component: SnapshotsPage },
   { route: 'events', title: 'Events', component: EventsPage },
   { route: 'params', title: 'Parameters', component: ParamsPage },
   { route: 'hashtables', title: 'Hash tables', topic: 'hashtables', component: HashTablesPage },
