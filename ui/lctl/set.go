@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/ui/param"
 )
 
@@ -96,6 +97,9 @@ func (s *session) set(one setting, quiet bool) {
 		}
 		said[line] = true
 	}
+	if slices.ContainsFunc(nodes, func(n param.Node) bool { return n.Name == snapshots.ScheduleParam && n.Err == nil }) {
+		s.say("note: this schedule is lost when the MDS restarts or another replica takes the lead; set it with -P to keep it")
+	}
 }
 
 // refusal is why a value was not taken, as Lustre says it with our reason behind.
@@ -117,6 +121,9 @@ func (s *session) setPermanent(settings []setting, remove bool) error {
 		if err := mgs.SetPermanent(one.pattern, one.value); err != nil {
 			s.fail(codeOf(err), "param_path '%s': %v", one.pattern, err)
 			continue
+		}
+		if remove && one.pattern == snapshots.ScheduleParam {
+			s.say("note: the MDS follows its schedule until it restarts; to stop it now, run lctl set_param %s=off", one.pattern)
 		}
 		if remove {
 			continue

@@ -43,8 +43,8 @@ type Options struct {
 	Obey func(ctx context.Context, q *auth.Order) (auth.Outcome, error)
 	// Manage carries out a request about accounts, alerts or maintenance; nil as Obey is.
 	Manage func(ctx context.Context, q manage.Request) (manage.Reply, error)
-	// Snapshots has the leader execute a request about snapshots; nil as Obey is. It may block for minutes.
-	Snapshots func(ctx context.Context, o snapshots.Order) (snapshots.Status, error)
+	// Snapshots has the leader execute a request about snapshots in the name of a user; nil as Obey is. It may block for minutes.
+	Snapshots func(ctx context.Context, o snapshots.Order, by string) (snapshots.Status, error)
 	// Tunnel connects to the MGS and the targets inside this process, for a tool; nil in a process that hosts no MGS.
 	Tunnel func(ctx context.Context) (net.Conn, error)
 	// Group is nil in a process that hosts no MGS.

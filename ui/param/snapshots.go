@@ -41,10 +41,9 @@ func (t *talk) snapshots(q *request) error {
 	if err := json.Unmarshal([]byte(q.Value), &o); err != nil {
 		return t.broken(fmt.Errorf("no request: %w", err))
 	}
-	st, err := t.s.o.Snapshots(t.s.ctx, o)
+	st, err := t.s.o.Snapshots(t.s.ctx, o, t.trail.By)
 	if err != nil {
 		return t.end(status.Of(err), err, 0)
 	}
-	t.trail.Snapshot(o)
 	return t.endWithJSON(st)
 }

@@ -34,6 +34,7 @@ func (p *Process) makeDash() error {
 		o.Permanent, o.Admin = p.setPermanent, dashAdmin{p}
 		o.AdminJobs, o.Largest = &p.adminJobs, p.largest
 		o.Manage, o.Accounts, o.ChangeGroup = p.manage, p.accounts, group{p}.Change
+		o.Snapshots = p.askSnapshots
 	}
 	if len(p.cfg.Targets) > 0 {
 		o.Offline = p.isOffline

@@ -12,10 +12,12 @@ import (
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/ui/internal/manage"
+	"github.com/strakefs/strake/ui/internal/snapadmin"
 )
 
-// startManager starts accounts and alerts. Precondition: the process hosts the MGS.
+// startManager starts accounts, alerts and the access to snapshots. Precondition: the process hosts the MGS.
 func (p *Process) startManager(n *server.Node) {
+	p.snapshots.Store(snapadmin.Start(n, p.stats))
 	p.manager.Store(manage.Start(manage.Options{
 		FSName: p.cfg.FSName, Node: n, Documents: n.Documents(), Health: p.dash.Verdicts().Health, Registry: p.stats, Log: p.log,
 		OwnLedger: ledgerFile{path: p.homePath("alerts"), offline: p.isOffline},
@@ -43,6 +45,9 @@ func (p *Process) upkeep(n *server.Node) health.Upkeep {
 	u := health.Upkeep{Window: n.MaintenanceWindow(), Rotating: n.KeysRotating()}
 	if m := p.manager.Load(); m != nil {
 		u.Undelivered = m.Undelivered()
+	}
+	if s := p.snapshots.Load(); s != nil {
+		u.Snapshots = s.Health()
 	}
 	return u
 }

@@ -26,7 +26,7 @@ func (p *Process) startParam() {
 	if p.cfg.HostMGS {
 		o.Permanent, o.Pool, o.Tunnel = p.setPermanent, p.changePool, p.tunnel
 		o.Obey, o.Manage, o.Group = p.obey, p.manage, group{p}
-		o.Snapshots = p.snapshots
+		o.Snapshots = p.askSnapshots
 	}
 	for _, t := range p.cfg.Targets {
 		o.Data = append(o.Data, p.prober.Resolved(t.Dir))

@@ -29,6 +29,7 @@ import (
 	"github.com/strakefs/strake/ui/dash"
 	"github.com/strakefs/strake/ui/internal/manage"
 	"github.com/strakefs/strake/ui/internal/owners"
+	"github.com/strakefs/strake/ui/internal/snapadmin"
 	"github.com/strakefs/strake/ui/metrics"
 	"github.com/strakefs/strake/ui/param"
 )
@@ -54,7 +55,8 @@ type Process struct {
 	hasNode chan struct{}            // closed when node is set
 	prober  disks.Prober
 
-	manager atomic.Pointer[manage.Manager] // nil unless the process hosts the MGS and has started
+	manager   atomic.Pointer[manage.Manager]    // nil unless the process hosts the MGS and has started
+	snapshots atomic.Pointer[snapadmin.Service] // nil as manager is
 
 	adminJobs admin.Jobs // filled by the node, and used by the dashboard
 }
@@ -312,6 +314,9 @@ func (p *Process) stop(ctx context.Context, guardOf func(dir string) mountpoint.
 	errs := []error{p.closeParam(ctx)}
 	if m := p.manager.Load(); m != nil {
 		m.Close()
+	}
+	if s := p.snapshots.Load(); s != nil {
+		s.Close()
 	}
 	if p.dash != nil {
 		p.dash.Leave()

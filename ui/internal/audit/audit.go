@@ -118,15 +118,18 @@ func (t Trail) Pool(verb, name string, osts []uint32, each []error) {
 	}
 }
 
-// Snapshot records the creation or destruction of a snapshot.
-func (t Trail) Snapshot(o snapshots.Order) {
-	switch {
-	case o.Preview:
-	case o.Verb == snapshots.Create:
-		t.Note("snapshot "+o.Name, "was created")
-	case o.Verb == snapshots.Destroy:
-		t.Note("snapshot "+o.Name, "was destroyed")
+// Snapshot records the creation or destruction of a snapshot, or with an error that it has failed.
+func (t Trail) Snapshot(o snapshots.Order, err error) {
+	done := "created"
+	if o.Verb == snapshots.Destroy {
+		done = "destroyed"
 	}
+	e := stats.Event{Kind: stats.EventChange, Subject: "snapshot " + o.Name, Title: "was " + done, By: t.By}
+	if err != nil {
+		e.Title = "could not be " + done
+		e.Cause = err.Error()
+	}
+	t.Registry.Note(e)
 }
 
 // Order records an order to the certificate authority. nodes are those of its outcome.
