@@ -2,6 +2,7 @@ package process_test
 
 import (
 	"encoding/json"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -47,4 +48,21 @@ func TestSnapshotVerbs(t *testing.T) {
 	if strings.Count(events, "was created") != 3 || strings.Count(events, "was destroyed") != 1 {
 		t.Errorf("the events are\n%s", events)
 	}
+}
+
+func TestMissedSnapshotIsAFinding(t *testing.T) {
+	p := newPair(t)
+	p.start()
+	defer p.stop()
+	for i := range snapshots.Max {
+		p.must("snapshot_create", "-n", strconv.Itoa(i))
+	}
+	p.must("set_param", "-P", "mgs.snapshot_schedule=monthly:1")
+	isMissed := func() bool {
+		out, _ := p.lctl("health")
+		return strings.Contains(out, "with its monthly snapshot: a file system can have")
+	}
+	eventually(t, "health names the missed snapshot", isMissed)
+	p.must("set_param", "-P", "mgs.snapshot_schedule=off")
+	eventually(t, "the finding ends with the schedule", func() bool { return !isMissed() })
 }
