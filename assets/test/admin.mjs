@@ -1,7 +1,7 @@
 // An administrator builds and runs a file system with nothing but the page. Run by TestAdministrationInBrowser (server/suite).
 
 import { strict as assert } from 'node:assert'
-import { ask, logIn, open, page, pictures, press, row, rows, run, see, settings, withRefusals } from './browser.mjs'
+import { ask, desktop, logIn, open, page, pictures, press, row, rows, run, see, settings, withRefusals } from './browser.mjs'
 import { change, review } from './changes.mjs'
 
 const { base, hostile, fsname } = settings
@@ -110,10 +110,20 @@ await run({
     await see('h1', 'The trash is empty.')
   },
 
+  async 'each change is an event with its user'() {
+    await open('events?kind=change')
+    await row('events', (r) => r['What happened'].includes('restored'))
+    const events = await rows('events')
+    for (const what of ['second has joined', 'pool flash', 'nodemaps', 'rebuild_delay', 'drain requested', 'first was revoked', 'backup', '(daemon)', 'restored']) {
+      assert.match(events.find((r) => r['What happened'].includes(what))?.By ?? '', /admin at 127.0.0.1/, what)
+    }
+    await pictures('changes')
+  },
+
   async 'snapshots are made, scheduled and destroyed'() {
     await open('snapshots')
     await see('h1', 'There are no snapshots.')
-    assert.match(await review('Make a snapshot', 'main', { name: hostile }), /cannot name a snapshot/)
+    await withRefusals(async () => assert.match(await review('Make a snapshot', 'main', { name: hostile }), /cannot name a snapshot/))
     await press('Cancel')
     await change('Make a snapshot', 'main', { name: 'monday' }, /Snapshot monday: none > the whole/)
     await row('snapshots', (r) => r.Name === 'monday')
@@ -125,16 +135,14 @@ await run({
     await change('Schedule', 'main', { weekly: '', monthly: '0' }, /weekly:4,monthly:2 > off/)
     await change('Destroy', '#snapshots tr:has-text("monday")', null, /monday: exists > destroyed/)
     await see('h1', '2 snapshots hold')
+    await open('events?kind=change')
+    await row('events', (r) => r['What happened'].includes('monday was destroyed') && r.By.includes('admin at 127.0.0.1'))
   },
 
-  async 'each change is an event with its user'() {
-    await open('events?kind=change')
-    await row('events', (r) => r['What happened'].includes('restored'))
-    const events = await rows('events')
-    for (const what of ['second has joined', 'pool flash', 'nodemaps', 'rebuild_delay', 'drain requested', 'first was revoked', 'backup', '(daemon)', 'restored', 'monday']) {
-      assert.match(events.find((r) => r['What happened'].includes(what))?.By ?? '', /admin at 127.0.0.1/, what)
-    }
-    await pictures('changes')
+  async 'all tabs fit in the narrowest window that has them beside the logo'() {
+    await page.setViewportSize({ ...desktop, width: 1391 })
+    assert.equal(await page.$eval('.nav', (nav) => nav.scrollWidth - nav.clientWidth), 0)
+    await page.setViewportSize(desktop)
   },
 
   async 'a dead OSS is one finding, and its OST is down'() {
