@@ -18,8 +18,9 @@ type roomSnapshots struct {
 
 	// mu is held while the snapshots are read or destroyed.
 	mu            sync.Mutex
-	kept          past // guarded by mu
-	made, refused int  // guarded by mu
+	kept          past     // guarded by mu
+	names         []string // guarded by mu
+	made, refused int      // guarded by mu
 }
 
 // roomSnapshotsKept is how many snapshots stay. The first one does to the end.
@@ -75,16 +76,25 @@ func (s *roomSnapshots) step() error {
 		return nil
 	}
 	s.made++
-	root := inSnapshot(s.load.at[turn%2], name)
-	if s.kept[name], err = hashTree(root); err != nil {
-		return err
+	mnt := s.load.at[turn%2]
+	parts := []string{"/fsx-striped", "/fsx-default", "/numbered", fmt.Sprint("/w", turn%len(s.load.workers))}
+	if turn%10 == 9 { // All of it takes so long that few snapshots would meet a fault.
+		parts = []string{""}
 	}
-	if names := slices.Sorted(maps.Keys(s.kept)); len(names) > roomSnapshotsKept {
-		gone := names[1+turn%(len(names)-2)]
-		delete(s.kept, gone)
+	for _, part := range parts {
+		if s.kept[name+part], err = hashTree(inSnapshot(mnt, name+part)); err != nil {
+			return err
+		}
+	}
+	s.names = append(s.names, name)
+	if len(s.names) > roomSnapshotsKept {
+		i := 1 + turn%(len(s.names)-2)
+		gone := s.names[i]
+		s.names = slices.Delete(s.names, i, i+1)
+		maps.DeleteFunc(s.kept, func(part, _ string) bool { return strings.HasPrefix(part, gone) })
 		_, _ = s.lctl(turn, "snapshot_destroy", "-n", gone) // If a fault keeps it, it goes at the end.
 	}
-	return checkNumbered(root, least)
+	return checkNumbered(inSnapshot(mnt, name), least)
 }
 
 // verify compares each snapshot with what it held when it was new.
