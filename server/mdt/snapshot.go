@@ -23,8 +23,13 @@ import (
 
 // servesAliases reports whether a request may address an inode of a snapshot. An open checks its flags by itself.
 func servesAliases(op wire.Op) bool {
-	return op == wire.OpOpen || !op.Modifies() && op != wire.OpMirror && op != wire.OpTrash && op != wire.OpAnnounceTruncate ||
-		op == wire.OpClose || op == wire.OpReportSizes
+	switch op {
+	case wire.OpOpen, wire.OpClose, wire.OpReportSizes:
+		return true
+	case wire.OpMirror, wire.OpTrash, wire.OpAnnounceTruncate:
+		return false
+	}
+	return !op.Modifies()
 }
 
 // Snapshots is the MDT as the keeper of the list of snapshots needs it. Its methods may be called concurrently.
@@ -95,8 +100,9 @@ func (s Snapshots) Recall(ctx context.Context, slots ...fid.Slot) error {
 // IsNeeded reports whether a snapshot may read the objects of a file or keeper.
 func (s Snapshots) IsNeeded(f fid.FID) bool {
 	t := s.h.ns.NewTxn()
+	t.SeesKeepers = true
 	var n record.Inode
-	err := t.GetOrKeeper(f, &n)
+	err := t.Get(f, &n)
 	return !mdd.IsGone(err) && (err != nil || t.Retention.IsNeeded(s.Catalog().List(), &n))
 }
 
@@ -111,8 +117,9 @@ func (s Snapshots) EndKeeper(ctx context.Context, f fid.FID) error {
 		return err
 	}
 	o.Begin()
+	o.Txn.SeesKeepers = true
 	n := new(record.Inode)
-	switch err := o.Txn.GetOrKeeper(f, n); {
+	switch err := o.Txn.Get(f, n); {
 	case mdd.IsGone(err), err == nil && !n.IsKeeper():
 		n = nil
 	case err != nil:

@@ -1,6 +1,6 @@
 // Package ost is the object storage target as its peers see it. It decodes requests, checks capabilities, takes extent
 // locks, and admits changes against grants and quota. Then it calls package ofd (server/internal/ofd), which has the
-// objects, their checksums, the commit and crash recovery.
+// objects, their checksums, the commit and crash recovery. Package undo keeps their old bytes for snapshots.
 //
 // Words, besides those of package ofd (Lustre Operations Manual; parameters obdfilter.*):
 //

@@ -222,7 +222,7 @@ func TestSnapshotRefusals(t *testing.T) {
 	}
 }
 
-// TestFullOSTCanDestroyASnapshot: an overwrite without room for the old bytes changes nothing, and a removed file costs no quota.
+// TestFullOSTCanDestroyASnapshot: a truncate without room for the old bytes is refused, and a removed file costs no quota.
 func TestFullOSTCanDestroyASnapshot(t *testing.T) {
 	needCluster(t)
 	disk := filepath.Join(t.TempDir(), "disk")

@@ -142,10 +142,11 @@ func recallLayout(ctx context.Context, o *mdop.Op, f fid.FID, n *record.Inode) e
 	if err := o.Locks.Await(ctx, f, ldlm.EX, ldlm.Layout); err != nil {
 		return err
 	}
+	o.Txn.SeesKeepers = true
 	var taken []fid.FID
 	for done := new(history.List); ; { // A snapshot may be made during a wait.
 		list := o.Txn.NS.Snapshots.List()
-		if list == done || len(list.All) == 0 || o.Txn.GetOrKeeper(f, n) != nil { // The caller reads n again, and meets the error.
+		if list == done || len(list.All) == 0 || o.Txn.Get(f, n) != nil { // The caller reads n again, and meets the error.
 			return nil
 		}
 		for _, alias := range o.Txn.Retention.Aliases(list, n) {

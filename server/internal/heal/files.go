@@ -206,7 +206,8 @@ func (g *Files) read(t *mdd.Txn, f fid.FID, n *record.Inode) (*File, error) {
 
 // readInode reads a regular file into n, and reports whether it is write-pending or needs verification.
 func readInode(t *mdd.Txn, f fid.FID, n *record.Inode) (watched bool, err error) {
-	switch err := t.GetOrKeeper(f, n); {
+	t.SeesKeepers = true
+	switch err := t.Get(f, n); {
 	case mdd.IsGone(err), err == nil && !n.IsFile():
 		return false, ErrGone
 	case err != nil || !layout.IsMirrored(n.Layout):

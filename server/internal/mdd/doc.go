@@ -16,6 +16,7 @@
 //   - search: to read all inodes for the entries of a damaged range (relink.go).
 //   - index: the inodes by the OSTs that they need, and the number of files of each shape (index.go). It is derived from the inodes, and is
 //     absent, partial or complete. To discard it is to make it absent; Index.Build then makes it anew.
+//   - alias: an inode as a snapshot has it (alias.go). keeper: the inode of a removed file whose objects a snapshot needs (keeper.go).
 //   - writer: a client that may hold bytes of a file which the size in its record does not count. size report: its statement of size and times.
 //
 // Invariant: every entry leads to an inode whose parent links name it (while the links fit their bound), and a file has as
@@ -23,7 +24,7 @@
 //
 // Invariant: a directory's entry count, nlink and content stamp are those of its entries, in every committed state.
 //
-// Invariant: an inode has a name, or an orphan record, or is in the trash. In the trash it stays charged, and the table trash has its entry.
+// Invariant: an inode has a name, or an orphan record, or is a keeper, or is in the trash. In the trash it stays charged, and the table trash has its entry.
 //
 // Invariant: a file whose layout satisfies record.NeedsHealing is in the heal queue. Layouts with objects change by SetLayout alone.
 //
@@ -40,5 +41,5 @@
 // Precondition of every change: the caller keeps others from changing what it has read until the transaction is published. Only UpdateDir
 // may run side by side on one directory. Only a compound Txn sees its own steps. A Txn never waits but for a page of the store.
 //
-// MtimeMarks.mu and Losses.mu are taken alone. Index.mu and then TrashBook.scanMu are held across a publish, and before TrashBook.mu.
+// MtimeMarks.mu and Losses.mu are taken alone. The pin of the snapshots, Index.mu and then TrashBook.scanMu are held across a publish, and before TrashBook.mu.
 package mdd

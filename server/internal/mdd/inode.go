@@ -42,20 +42,11 @@ type Gate interface {
 
 // GetUngated is Get without asking the Gate.
 func (t *Txn) GetUngated(f fid.FID, n *record.Inode) error {
-	err := t.GetOrKeeper(f, n)
-	if err == nil && n.IsKeeper() && !t.Repairing {
-		return status.Stale
-	}
-	return err
-}
-
-// GetOrKeeper is GetUngated that also finds keepers, which only those who look after objects may see.
-func (t *Txn) GetOrKeeper(f fid.FID, n *record.Inode) error {
 	v, err := t.reader(f).Get(t.Env, t.NS.Tables.Inode, t.key(f))
 	switch {
 	case err == nil:
 		if err = n.Decode(f, v); err == nil && (n.State&record.StateLost == 0 || t.Repairing) {
-			if n.InTrash() && t.Viewer != nil && !t.Viewer.SeesTrashed(f) {
+			if n.InTrash() && t.Viewer != nil && !t.Viewer.SeesTrashed(f) || n.IsKeeper() && !t.SeesKeepers && !t.Repairing {
 				return status.Stale
 			}
 			return nil

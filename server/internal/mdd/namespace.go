@@ -113,6 +113,8 @@ type Txn struct {
 	Retention Retention
 	// Repairing makes Get return the placeholder of a lost inode without an error, and disregard Losses.
 	Repairing bool
+	// SeesKeepers makes Get find keepers, which is for those who look after objects. Bind clears it.
+	SeesKeepers bool
 	// Viewer, unless it is nil, decides which inodes of the trash Get finds. Bind clears it.
 	Viewer TrashViewer
 	// Gate, unless it is nil, is asked before each Get. Bind clears it.
@@ -151,6 +153,7 @@ func (t *Txn) Bind(ns *Namespace, e *env.Env) {
 	t.Charges.ns = ns
 	t.Charges.e = e
 	t.Charges.tx = nil
+	t.SeesKeepers = false
 	t.Retention.t = t
 	t.Retention.reset()
 }

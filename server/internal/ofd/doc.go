@@ -10,7 +10,7 @@
 // cannot reach the disk together. So the tables first say where they may be out of date, and a start after a crash
 // looks there.
 //
-// Writer.Write, in write.go:
+// Writer.Write, in write.go, first lets its Preserver save the old bytes for snapshots. Then it:
 //
 //  1. locks the range, so that nobody sees its bytes without their checksums (rangelock.go);
 //  2. waits until a write-intent mark over the range is on disk. Most writes need no new one (intent.go);

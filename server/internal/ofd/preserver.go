@@ -19,6 +19,8 @@ type Preserver interface {
 	After()
 	// BeforeResize is called by the recovery for an object whose file has another size than its record, which says was.
 	BeforeResize(e *env.Env, id fid.ObjectID, was Attr) error
+	// Forgotten is called by the recovery for an object that was changed in commits which the database has lost.
+	Forgotten(e *env.Env, id fid.ObjectID) error
 }
 
 // noPreserver keeps nothing.
@@ -31,3 +33,5 @@ func (noPreserver) BeforeZeroing(context.Context, *env.Env, *Object, extent.Exte
 func (noPreserver) After() {}
 
 func (noPreserver) BeforeResize(*env.Env, fid.ObjectID, Attr) error { return nil }
+
+func (noPreserver) Forgotten(*env.Env, fid.ObjectID) error { return nil }

@@ -120,6 +120,11 @@ func (r *rescan) followFile(ctx context.Context, stored mark) error {
 		}
 	}
 	m, behind := r.last.effectiveMark(ob, stored, uint64(fileSize))
+	if behind && r.last.rolledBack {
+		if err := r.preserver.Forgotten(r.e, ob.id); err != nil {
+			return err
+		}
+	}
 	if !ob.recorded && !rec.checksummed {
 		if err := r.tables.listUnsummed(r.e, ob.id); err != nil {
 			return err

@@ -9,6 +9,7 @@
 //   - step: one thing to do with a file. plan.go chooses steps, by pure functions of the file and a view.
 //   - tidy: the step that only edits the layout. repair rewrites damaged blocks. compare makes the copies in sync equal to the primary. copy
 //     brings copies into sync, each by a transfer. settle clears Layout.Unsettled.
+//   - align: the step that makes the copies equal in a pending snapshot. Repair, compare and copy end with a pass over all snapshots (history.go).
 //   - doubt: a reason to think that the copies of an unsettled file differ: an eviction, or a restart of the MDT or an OST.
 //   - order: what a drain or a rebalance wants of one file.
 //   - job: a file that has steps left. lane: a queue of jobs with workers of its own, so that a rebuild does not delay a repair.

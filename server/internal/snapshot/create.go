@@ -48,7 +48,7 @@ func (m *Manager) mayCreate(name string) error {
 	switch {
 	case m.o.Format() < Format:
 		return status.Errorf(status.NotSupport,
-			"a replica of %s is too old for snapshots: upgrade strake on all of them; lctl replica_list shows their versions", m.o.Name)
+			"a replica of %s is too old for snapshots: upgrade strake on all of them", m.o.Name)
 	case list.Damaged:
 		return errDamaged
 	case list.Named(name) != nil:

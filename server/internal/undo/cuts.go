@@ -125,6 +125,13 @@ var errOvertaken = status.Errorf(status.Again, "it has a newer list of snapshots
 
 // Follow makes the OST's cuts those of an order, and returns when they are on disk.
 func (s *Store) Follow(ctx context.Context, o Order) error {
+	if err := s.follow(ctx, o); err != nil {
+		return err
+	}
+	return s.o.Device.WaitCommitted(ctx, s.o.Device.Last())
+}
+
+func (s *Store) follow(ctx context.Context, o Order) error {
 	s.updating.Lock()
 	defer s.updating.Unlock()
 	if o.Serial < s.serial {
@@ -132,18 +139,13 @@ func (s *Store) Follow(ctx context.Context, o Order) error {
 	}
 	s.serial = o.Serial
 	apply := func() error { return s.apply(o, 0) }
-	var err error
-	if known := s.state.Load().epochs; slices.ContainsFunc(o.Cuts, func(c Cut) bool { return !known.Has(c.Epoch) }) {
-		var c *closure
-		c, err = s.barrier.close(ctx, HoldTime, apply)
-		s.barrier.open(c)
-	} else {
-		err = apply()
+	known := s.state.Load().epochs
+	if !slices.ContainsFunc(o.Cuts, func(c Cut) bool { return !known.Has(c.Epoch) }) {
+		return apply()
 	}
-	if err != nil {
-		return err
-	}
-	return s.o.Device.WaitCommitted(ctx, s.o.Device.Last())
+	c, err := s.barrier.close(ctx, HoldTime, apply)
+	s.barrier.open(c)
+	return err
 }
 
 // Hold follows an order, makes a new cut, and holds all changes until Release, or for HoldTime.

@@ -2,14 +2,12 @@ package undo
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/server/internal/ofd"
-	"github.com/strakefs/strake/store"
 )
 
 // stepBytes is how much of a truncated range is saved at a time. A cut can fall between two steps.
@@ -192,29 +190,4 @@ func (p *past) saveSegment(w wanted, reaches []reach, newest fid.Epoch, zeroes b
 		needed = old.without(&needed, imageHole)
 	}
 	return p.put(seg, &needed, old)
-}
-
-// BeforeResize implements ofd.Preserver.
-func (s *Store) BeforeResize(e *env.Env, id fid.ObjectID, was ofd.Attr) error {
-	epochs := s.state.Load().epochs
-	if len(epochs) == 0 {
-		return nil
-	}
-	newest := epochs[len(epochs)-1]
-	saved := false
-	err := s.o.Device.Scan(e, s.o.Tables, headerKey(id, newest), objectKey(id, keySegment), func(_, _ []byte) bool {
-		saved = true
-		return false
-	})
-	if errors.Is(err, store.ErrDamaged) { // The object's next use makes a loss of it.
-		return nil
-	}
-	if err != nil || saved {
-		return err
-	}
-	tx := s.o.Device.Begin(e)
-	h := headerOf(&was)
-	tx.Put(s.o.Tables, headerKey(id, newest), h.encode())
-	_, err = s.publish(tx)
-	return err
 }

@@ -260,3 +260,18 @@ func FuzzDecodeSegment(f *testing.F) {
 		}
 	})
 }
+
+// TestLostCommitsVoidVersions: a database that has fallen back may lack the images of bytes that were overwritten.
+func TestLostCommitsVoidVersions(t *testing.T) {
+	r := newRig(t)
+	r.write(0, []byte("before"))
+	epoch := r.cut()
+	must(t, r.Forgotten(env.New(), r.id))
+	if got, err := r.readPast(epoch, 0); !errors.Is(err, status.IO) {
+		t.Errorf("%q, %v; want EIO", got, err)
+	}
+	delete(r.then, epoch)
+	r.cut()
+	r.write(0, []byte("after"))
+	r.verify(rand.New(rand.NewPCG(0, 0)))
+}
