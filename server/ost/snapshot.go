@@ -1,9 +1,9 @@
 package ost
 
 import (
-	"log/slog"
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 
 	"github.com/strakefs/strake/fs/env"
@@ -13,9 +13,9 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/ofd"
+	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/internal/undo"
 	"github.com/strakefs/strake/store"
-	"github.com/strakefs/strake/server/internal/scrub"
 )
 
 // versions is the OST's objects as readers see them: live, or through an alias as a snapshot has them.

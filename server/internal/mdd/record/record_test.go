@@ -56,6 +56,9 @@ func genInode(t *rapid.T) Inode {
 			if section == &n.data {
 				b = append(make([]byte, dataFixed), b[:min(len(b), inlineBytes)]...)
 			}
+			if size, fixed := map[*[]byte]int{&n.dataID: fid.KeySize, &n.kept: keptSize}[section]; fixed {
+				b = append(b, make([]byte, size)...)[:size]
+			}
 			*section = b
 		}
 	}
