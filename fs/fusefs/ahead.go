@@ -131,6 +131,11 @@ func (a *aheadOpens) close() {
 
 // lookup finds a name, and opens the file for a thread whose OPEN came too late.
 func (f *FS) lookup(ctx context.Context, who *mdc.Caller, parent uint64, name string, a *attr.Attr) error {
+	if name == ".." {
+		if list, isTop := f.nodes.ListAbove(parent); isTop {
+			return f.c.Getattr(ctx, who, list, a)
+		}
+	}
 	for try := 0; ; try++ {
 		err := f.c.Lookup(ctx, who, f.node(parent), name, a)
 		if err != nil || !f.ahead.asked(who.PID) {

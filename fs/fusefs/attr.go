@@ -30,7 +30,7 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 	}
 	f.putAttr(&a, &out.Attr)
 	f.cache.Inodes.Told(&in.InHeader, &a)
-	out.SetTimeout(f.attrTimeout(&a))
+	out.SetTimeout(f.attrTimeout(in.NodeId, &a))
 	return fuse.OK
 }
 
@@ -76,7 +76,7 @@ func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut)
 	var s fuse.Attr
 	f.putAttr(&a, &s)
 	f.cache.Inodes.Told(&in.InHeader, &a)
-	out.SetTimeout(f.attrTimeout(&a))
+	out.SetTimeout(f.attrTimeout(in.NodeId, &a))
 	out.Statx = fuse.Statx{
 		Mask: statxBasic | statxBtime, Blksize: s.Blksize, Nlink: s.Nlink, Uid: s.Uid, Gid: s.Gid, Mode: uint16(s.Mode),
 		Ino: s.Ino, Size: s.Size, Blocks: s.Blocks,
@@ -155,7 +155,7 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	f.putAttr(&a, &out.Attr)
 	f.cache.Inodes.Set(in.NodeId, &a)
 	if cacheable {
-		out.SetTimeout(f.attrTimeout(&a))
+		out.SetTimeout(f.attrTimeout(in.NodeId, &a))
 	}
 	return fuse.OK
 }

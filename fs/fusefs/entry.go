@@ -8,6 +8,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	"github.com/strakefs/strake/fs/mdc"
@@ -57,7 +58,9 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 // Forget tells that the kernel has dropped a node, which so many answers had brought.
 func (f *FS) Forget(node, lookups uint64) {
 	f.cache.Inodes.Forget(node, lookups)
-	f.c.KernelForgot(f.node(node))
+	if !kernelcache.IsBranch(node) { // The kernel may still have the usual node.
+		f.c.KernelForgot(f.node(node))
+	}
 }
 
 // making is a request that makes an inode without opening it.
@@ -147,6 +150,15 @@ func (f *FS) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fus
 	return fuse.OK
 }
 
+// isSnapshotList reports whether a name leads to a directory's snapshots. To a removal or a rename the MDT would take it for absent.
+func isSnapshotList(ctx context.Context, c writeback.Client, who *mdc.Caller, dir fid.FID, name string) bool {
+	if name != fid.SnapshotsName {
+		return false
+	}
+	var a attr.Attr
+	return c.Lookup(ctx, who, dir, name, &a) == nil && a.FID.IsAlias()
+}
+
 func (f *FS) unlink(cancel <-chan struct{}, h *fuse.InHeader, name string, rmdir bool) fuse.Status {
 	ctx := f.begin(cancel, h.Pid, pick(rmdir, opRmdir, opUnlink))
 	defer f.requests.free(ctx)
@@ -156,6 +168,9 @@ func (f *FS) unlink(cancel <-chan struct{}, h *fuse.InHeader, name string, rmdir
 	defer f.cache.Names.Leave(h.NodeId)
 	f.nameVictims(&who, dirName{h.NodeId, name})
 	who.Removers = f.callers.removers
+	if isSnapshotList(ctx, f.c, &who, f.node(h.NodeId), name) {
+		return fuse.EROFS
+	}
 	err := f.c.Unlink(ctx, &who, f.node(h.NodeId), name, rmdir)
 	if err == nil && rmdir {
 		f.cache.Names.Removed(h, name)
@@ -188,6 +203,9 @@ func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) 
 	defer f.cache.Names.Leave(in.Newdir)
 	f.nameVictims(&who, dirName{in.NodeId, from}, dirName{in.Newdir, to})
 	who.Removers = f.callers.removers
+	if isSnapshotList(ctx, f.c, &who, f.node(in.NodeId), from) || isSnapshotList(ctx, f.c, &who, f.node(in.Newdir), to) {
+		return fuse.EROFS
+	}
 	err := f.c.Rename(ctx, &who, &mdc.Renaming{
 		From: f.node(in.NodeId), FromName: from, To: f.node(in.Newdir), ToName: to, Flags: in.Flags,
 	})

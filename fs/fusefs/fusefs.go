@@ -164,7 +164,7 @@ func (f *FS) putEntry(a *attr.Attr, h *fuse.InHeader, name string, out *fuse.Ent
 
 // fillEntry fills a reply with an inode, and lets the kernel cache those cacheable parts that locks cover.
 func (f *FS) fillEntry(a *attr.Attr, h *fuse.InHeader, name string, may kernelcache.Cacheable, out *fuse.EntryOut) {
-	*out = fuse.EntryOut{NodeId: f.number(a.FID), Generation: f.cache.Names.GenerationOf(a)}
+	*out = fuse.EntryOut{NodeId: f.nodes.Child(h.NodeId, name, a), Generation: f.cache.Names.GenerationOf(a)}
 	f.putAttr(a, &out.Attr)
 	if may.Attr {
 		t := f.c.Tell(a, f.node(h.NodeId).Ino(), pick(may.Name, name, ""))
@@ -173,8 +173,11 @@ func (f *FS) fillEntry(a *attr.Attr, h *fuse.InHeader, name string, may kernelca
 	}
 }
 
-// attrTimeout is how long the kernel may keep these attributes, which go to it now.
-func (f *FS) attrTimeout(a *attr.Attr) time.Duration {
+// attrTimeout is how long the kernel may keep these attributes of a node, which go to it now.
+func (f *FS) attrTimeout(node uint64, a *attr.Attr) time.Duration {
+	if kernelcache.IsBranch(node) {
+		return 0
+	}
 	return pick(f.c.Tell(a, 0, "").Attr, kernelcache.Timeout, 0)
 }
 

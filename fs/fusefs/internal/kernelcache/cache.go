@@ -63,10 +63,10 @@ type Nodes struct{ Root fid.FID }
 
 // FID is the FID of a node number.
 func (n Nodes) FID(node uint64) fid.FID {
-	return pick(node == fuse.FUSE_ROOT_ID, n.Root, fid.FromIno(node))
+	return pick(node == fuse.FUSE_ROOT_ID, n.Root, fid.FromIno(inodeNumber(node)))
 }
 
-// Node is the node number of a FID.
+// Node is the usual node number of a FID. A snapshot's directory may have others: see Child.
 func (n Nodes) Node(f fid.FID) uint64 { return pick(f == n.Root, fuse.FUSE_ROOT_ID, f.Ino()) }
 
 // Options of a Cache.

@@ -15,6 +15,7 @@
 // # Words
 //
 //   - node: the kernel's number of an inode. dentry: the kernel's record of a name.
+//   - branch: a path into a snapshot through another .snapshots than that of the mount's root (branches.go).
 //   - notification: a message to the kernel that answers no request (conn.go).
 //   - internal request: one that a thread of this process causes on its own mount, to read or change what the kernel has cached (internal.go).
 //   - anchor: the private mount through which internal requests go (anchor.go).

@@ -60,7 +60,7 @@ func (n *Names) LookedUp(r Request, h *fuse.InHeader, name string, a *attr.Attr)
 		n.checkPlaces(r, h, name, 0)
 		return
 	}
-	n.checkPlaces(r, h, name, n.Node(a.FID))
+	n.checkPlaces(r, h, name, n.Child(h.NodeId, name, a))
 	if a.IsFile() {
 		n.sizes.guardLookup(r, a)
 	}

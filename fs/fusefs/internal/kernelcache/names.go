@@ -49,20 +49,23 @@ type Cacheable struct{ Attr, Name bool }
 // Reply records a reply that gives the kernel the inode a under a name in the request's directory. It counts a lookup, so the reply
 // must then be sent with this node. The handler must not block afterwards.
 func (n *Names) Reply(h *fuse.InHeader, name string, a *attr.Attr) Cacheable {
-	node, seen := n.Node(a.FID), n.canObserve(h)
+	node, seen := n.Child(h.NodeId, name, a), n.canObserve(h)
 	n.keepUncached(a)
 	n.inodes.lookedUp(node, a, dirName{h.NodeId, name}, h.Pid)
 	if seen {
 		n.replies.expect(h, node, false)
 	}
-	return Cacheable{Attr: seen, Name: seen && n.features.has(featureFileHandles)}
+	if !seen || IsBranch(node) {
+		return Cacheable{}
+	}
+	return Cacheable{Attr: true, Name: n.features.has(featureFileHandles) && !IsBranch(h.NodeId)}
 }
 
 // ReplyListed is Reply for an entry of a READDIRPLUS. If the attributes are not cacheable the entry must go out without a node: a directory that has
 // moved and a size that other clients change are left to a LOOKUP, which can wait for the kernel.
 func (n *Names) ReplyListed(h *fuse.InHeader, name string, a *attr.Attr) Cacheable {
-	node, at := n.Node(a.FID), dirName{h.NodeId, name}
-	if name == "." || name == ".." || !n.canObserve(h) || !n.inodes.directories.agrees(at, node) {
+	node, at := n.Child(h.NodeId, name, a), dirName{h.NodeId, name}
+	if name == "." || name == ".." || IsBranch(node) || !n.canObserve(h) || !n.inodes.directories.agrees(at, node) {
 		return Cacheable{}
 	}
 	if shared, _ := n.client.SharedSize(a.FID); shared {
@@ -72,12 +75,12 @@ func (n *Names) ReplyListed(h *fuse.InHeader, name string, a *attr.Attr) Cacheab
 	n.keepUncached(a)
 	n.replies.expect(h, h.NodeId, true)
 	n.inodes.lookedUp(node, a, at, h.Pid)
-	return Cacheable{Attr: true, Name: n.features.has(featureFileHandles)}
+	return Cacheable{Attr: true, Name: n.features.has(featureFileHandles) && !IsBranch(h.NodeId)}
 }
 
 // GenerationOf is the generation for a reply with inode a, once Reply or ReplyListed has recorded that.
 func (n *Names) GenerationOf(a *attr.Attr) uint64 {
-	if !a.IsDir() {
+	if !a.IsDir() || a.FID.IsAlias() {
 		return Generation
 	}
 	return uint64(n.inodes.directories.generation(n.Node(a.FID)))
