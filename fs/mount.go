@@ -113,6 +113,7 @@ func (m *Mount) startKernel(ctx context.Context) error {
 	}
 	k := m.kernelOptions()
 	k.Root = root
+	k.ReadOnly = k.ReadOnly || root.IsAlias()
 	m.kernel, err = fusefs.Start(k)
 	return err
 }

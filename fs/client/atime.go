@@ -19,7 +19,7 @@ func (p Atime) due(atime, mtime, ctime, t attr.Time) bool {
 
 // atimePolicy is the policy for an inode that is opened with these flags of open(2).
 func (c *Client) atimePolicy(a *attr.Attr, flags uint32) Atime {
-	if c.opts.ReadOnly || flags&syscall.O_NOATIME != 0 || a.Flags&attr.FlagNoAtime != 0 || a.IsDir() && c.opts.NoDirAtime {
+	if c.opts.readOnly(a.FID) || flags&syscall.O_NOATIME != 0 || a.Flags&attr.FlagNoAtime != 0 || a.IsDir() && c.opts.NoDirAtime {
 		return NoAtime
 	}
 	return c.opts.Atime

@@ -173,7 +173,7 @@ type Setting struct {
 // Setattr changes attributes; a gets all of them after the change.
 func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Setting, a *attr.Attr) error {
 	valid, want := s.Valid, &s.Attr
-	if c.opts.ReadOnly {
+	if c.opts.readOnly(f) {
 		return status.ReadOnly
 	}
 	if valid.Has(attr.ValidSize) && want.Size > attr.SizeMax {

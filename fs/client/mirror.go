@@ -75,7 +75,7 @@ func (s *stagedChanges) take(key stagedKey) (change stagedChange, ok bool) {
 
 // mirrorStep appends a virtual.MirrorResult. A refusal is part of the result, because an errno would lose the MDT's reason.
 func (c *Client) mirrorStep(ctx context.Context, who *mdc.Caller, f fid.FID, q virtual.MirrorQuery, dst []byte) ([]byte, error) {
-	if c.opts.ReadOnly && q.Verb != virtual.MirrorVerify && q.Verb != virtual.MirrorRead {
+	if c.opts.readOnly(f) && q.Verb != virtual.MirrorVerify && q.Verb != virtual.MirrorRead {
 		return dst, status.ReadOnly
 	}
 	request := &wirepb.MirrorRequest{Seq: uint64(f.Seq), Oid: f.OID}

@@ -91,7 +91,7 @@ func (c *Client) lookupParent(ctx context.Context, who *mdc.Caller, f fid.FID, a
 
 // Make makes a folder, symlink, device, fifo, socket or unopened file.
 func (c *Client) Make(ctx context.Context, who *mdc.Caller, parent fid.FID, entry string, what *mdc.Creation, a *attr.Attr) error {
-	if c.opts.ReadOnly {
+	if c.opts.readOnly(parent) {
 		return status.ReadOnly
 	}
 	e := c.entry()
@@ -140,7 +140,7 @@ func (c *Client) Readlink(ctx context.Context, who *mdc.Caller, f fid.FID) ([]by
 
 // Link gives a file another name.
 func (c *Client) Link(ctx context.Context, who *mdc.Caller, f, parent fid.FID, entry string, a *attr.Attr) error {
-	if c.opts.ReadOnly {
+	if c.opts.readOnly(parent) || f.IsAlias() {
 		return status.ReadOnly
 	}
 	e := c.entry()
@@ -171,7 +171,7 @@ func (c *Client) CachedName(parent fid.FID, entry string) (f fid.FID, ok bool) {
 
 // Unlink removes a name, of a folder if rmdir.
 func (c *Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, entry string, rmdir bool) error {
-	if c.opts.ReadOnly {
+	if c.opts.readOnly(parent) {
 		return status.ReadOnly
 	}
 	var out mdc.Unlinked
@@ -243,7 +243,7 @@ const (
 
 // Rename moves a name as renameat2(2) does.
 func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) error {
-	if c.opts.ReadOnly {
+	if c.opts.readOnly(r.From) || r.To.IsAlias() {
 		return status.ReadOnly
 	}
 	if r.Flags&^(RenameNoReplace|RenameExchange|RenameWhiteout) != 0 {

@@ -22,7 +22,7 @@ func (c *Client) Open(ctx context.Context, who *mdc.Caller, f fid.FID, flags uin
 
 func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening, a *attr.Attr) (*Handle, error) {
 	flags := o.flags
-	if c.opts.ReadOnly && (writable(flags) || flags&syscall.O_TRUNC != 0) {
+	if c.opts.readOnly(f) && (writable(flags) || flags&syscall.O_TRUNC != 0) {
 		return nil, status.ReadOnly
 	}
 	e := c.entry()
@@ -101,7 +101,7 @@ type opening struct {
 
 // Create makes a regular file and opens it; one that exists is opened unless flags hold O_EXCL.
 func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, entry string, what *mdc.Creation, a *attr.Attr) (*Handle, error) {
-	if c.opts.ReadOnly {
+	if c.opts.readOnly(parent) {
 		return nil, status.ReadOnly
 	}
 	e := c.entry()

@@ -93,6 +93,9 @@ func (c *Client) GetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 	if strings.HasPrefix(name, virtual.Trash) {
 		return c.admin.trash(ctx, who, f, name, dst)
 	}
+	if query, ok := strings.CutPrefix(name, virtual.SnapshotDiff); ok {
+		return c.admin.snapshotDiff(ctx, who, f, query, dst)
+	}
 	if q, ok := virtual.ParseAdvice(name); ok {
 		return dst, c.advise(ctx, who, f, &q)
 	}
@@ -148,7 +151,7 @@ func (a *adminQueries) info(p targetPage) *Info {
 // SetVirtual sets a virtual attribute: a layout or its components, a project, limits of quota, or what a user of a log of changes is done with. An empty value
 // removes a folder's default layout, takes a file out of its project, and gives an id the default limits.
 func (c *Client) SetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, name string, value []byte) error {
-	if c.opts.ReadOnly {
+	if c.opts.readOnly(f) {
 		return status.ReadOnly
 	}
 	switch name {

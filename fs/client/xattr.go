@@ -59,7 +59,7 @@ func (c *Client) Setxattr(ctx context.Context, who *mdc.Caller, f fid.FID, x mdc
 	if Virtual(x.Name) {
 		return c.SetVirtual(ctx, who, f, x.Name, x.Value)
 	}
-	if c.opts.ReadOnly {
+	if c.opts.readOnly(f) {
 		return status.ReadOnly
 	}
 	c.meta.Invalidate(f)
@@ -75,7 +75,7 @@ func (c *Client) Removexattr(ctx context.Context, who *mdc.Caller, f fid.FID, na
 	if Virtual(name) {
 		return c.SetVirtual(ctx, who, f, name, nil)
 	}
-	if c.opts.ReadOnly {
+	if c.opts.readOnly(f) {
 		return status.ReadOnly
 	}
 	c.meta.Invalidate(f)

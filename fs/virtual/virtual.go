@@ -31,6 +31,9 @@ const (
 	Paths = "strake.paths"
 	// PathsOf, with a FID behind it, does the same for any inode of the file system.
 	PathsOf = "strake.paths."
+	// SnapshotDiff, read on a directory with a query behind it, is a page of what differs there between two snapshots, as JSON. Package
+	// internal/snapshots has both formats. The error is ENODATA if the mount or the MDT has no snapshots in its version.
+	SnapshotDiff = "strake.snapshot.diff."
 	// About is an Info as JSON.
 	About = "strake.info"
 	// Pools are the names of the file system's pools, a line each; PoolOf, with a pool's name behind it, is the indices of its OSTs, a line each.

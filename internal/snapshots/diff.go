@@ -1,5 +1,10 @@
 package snapshots
 
+import (
+	"fmt"
+	"strings"
+)
+
 // Change says how a path differs between two snapshots.
 type Change byte
 
@@ -44,4 +49,31 @@ type DiffEntry struct {
 	// Kind is the d_type.
 	Kind uint8  `json:"k"`
 	Path []byte `json:"p"`
+}
+
+// DiffResult is the value of a virtual attribute that asks for a page.
+type DiffResult struct {
+	DiffPage
+	// Problem is the MDT's reason for a refusal, which an errno would lose.
+	Problem string `json:"problem,omitempty"`
+}
+
+const cursorFormat = "%x.%x.%x.%x"
+
+// String is the query as it ends the name of a virtual attribute: OLD/NEW/CURSOR.
+func (q DiffQuery) String() string {
+	at := q.Cursor
+	return q.Old + "/" + q.New + "/" + fmt.Sprintf(cursorFormat, at.Epoch, at.Seq, at.OID, at.Position)
+}
+
+// ParseDiffQuery is the reverse of DiffQuery.String. It returns false for any other text.
+func ParseDiffQuery(text string) (q DiffQuery, ok bool) {
+	parts := strings.Split(text, "/")
+	if len(parts) != 3 {
+		return q, false
+	}
+	q.Old, q.New = parts[0], parts[1]
+	at := &q.Cursor
+	_, err := fmt.Sscanf(parts[2], cursorFormat, &at.Epoch, &at.Seq, &at.OID, &at.Position)
+	return q, err == nil && q.String() == text
 }

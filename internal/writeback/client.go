@@ -51,6 +51,8 @@ func (c *Cache) lookupLocked(ctx context.Context, who *mdc.Caller, parent fid.FI
 	switch dir, err := c.heldLocked(parent); {
 	case err != nil:
 		return err
+	case name == fid.SnapshotsName: // Only the MDT knows whether there are snapshots, and it must have the directory.
+		return cmp.Or(c.flushLocked(ctx, dir.changed), errNotDeferred)
 	case c.tree.absent(dir, name):
 		return status.NotExist
 	default:

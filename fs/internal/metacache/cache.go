@@ -133,9 +133,9 @@ func (c *Cache) LastSeen(e Entry) (f fid.FID, cached bool) {
 	return n.fid, n.leadsLocked(e.key())
 }
 
-// Absent reports whether a directory certainly has no such name.
+// Absent reports whether a directory certainly has no such name. No lock covers the coming of fid.SnapshotsName.
 func (c *Cache) Absent(e Entry) bool {
-	if !c.Names.Absent(e.Parent.Ino(), e.Name) {
+	if e.Name == fid.SnapshotsName || !c.Names.Absent(e.Parent.Ino(), e.Name) {
 		return false
 	}
 	pin, ok := c.mdts.Pin(e.Parent, ldlm.Update)

@@ -33,11 +33,11 @@ const (
 	// pageChanges bounds the inodes that one page looks at, and pageKeys the entries of a directory that are read at a time.
 	pageChanges = 4096
 	pageKeys    = 256
-	// pageBytes is when a page is full. With one more entry it still fits an extended attribute, as JSON.
+	// pageBytes is when a page is full. With two more entries it still fits an extended attribute, as JSON.
 	pageBytes = 24 << 10
 	// entryBytes is what an entry takes besides its path, and pathMax the longest path.
 	entryBytes = 40
-	pathMax    = 16 << 10
+	pathMax    = 8 << 10
 )
 
 // differ is the work on one page.
