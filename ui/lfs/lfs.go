@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -50,7 +51,7 @@ index is meant.`,
 		newSetstripe(), newGetstripe(), newDf(), newPath2fid(), newFid2path(), newTargets("osts"), newTargets("mdts"),
 		newMkdir(), newCheck(), newPoolList(), newQuota(), newSetquota(), newProject(), newMigrate(), newSwapLayouts(),
 		newFind(), newDu(), newGetname(), newRmfid(), newDataVersion(), newLadvise(), newGetsom(), newSomsync(), newSync(), newFlushctx(),
-		newChangelog(), newChangelogClear(), newMirror(), newTrash(),
+		newChangelog(), newChangelogClear(), newMirror(), newTrash(), newSnapshot(),
 	)
 	lacking.Add(c, lackingVerbs)
 	c.CompletionOptions.DisableDefaultCmd = true
@@ -134,7 +135,7 @@ func run(least, most int, fn func(s *session, args []string) error) func(*cobra.
 	return func(c *cobra.Command, args []string) error {
 		line := terminal.NewLine(c.OutOrStdout(), c.ErrOrStderr())
 		s := &session{verb: c.Name(), out: bufio.NewWriter(line.Over(c.OutOrStdout())), err: line.Over(c.ErrOrStderr()), line: line}
-		if c.HasParent() && (c.Parent().Name() == "mirror" || c.Parent().Name() == "trash") {
+		if c.HasParent() && slices.Contains([]string{"mirror", "snapshot", "trash"}, c.Parent().Name()) {
 			s.verb = c.Parent().Name() + " " + s.verb
 		}
 		err := cmp.Or(refuse(c), noEmpty(c))
