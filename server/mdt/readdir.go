@@ -239,7 +239,7 @@ func (p *page) addDots(n *record.Inode, cookie uint64) (bool, error) {
 		}
 	}
 	up := n.FID
-	if l, ok := n.Parent(); ok && !p.q.guard.isTop(n.FID) {
+	if l, ok := n.Parent(); ok && !p.q.guard.isTop(n.FID.Live()) {
 		up = l.Dir
 	}
 	return p.add(&record.Dirent{Cookie: record.CookieDotDot, Kind: kind, Child: up, Name: p.q.dots[:2]}, nil)

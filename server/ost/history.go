@@ -45,7 +45,7 @@ func (h historyCall) mend(m undo.Mender) (err error) {
 				return err
 			}
 			r.Versions = append(r.Versions, &wirepb.ObjectVersion{
-				Epoch: epoch, Size: d.Size, Blocks: d.Blocks, MtimeSec: d.Mtime.Sec, MtimeNsec: d.Mtime.Nsec, Sound: d.Sound, Late: d.Late,
+				Epoch: epoch, Size: d.Size, Blocks: d.Blocks, MtimeSec: d.Mtime.Sec, MtimeNsec: d.Mtime.Nsec, Sound: d.Sound,
 			})
 		}
 		r.Next, err = m.NextImage(h.start, oldest)

@@ -133,14 +133,14 @@ func (s versions) serveSnapshot(e *env.Env, c *rpc.Call, recovering bool) (err e
 }
 
 func orderOf(m *wirepb.SnapshotRequest) (undo.Order, error) {
-	parts := [...]undo.Part{undo.Made, undo.Late, undo.Before}
+	parts := [...]undo.Part{undo.Confirmed, undo.Missed, undo.Earlier}
 	o := undo.Order{Serial: m.Serial, KeepOthers: m.KeepOthers}
 	for _, c := range m.Cuts {
 		epoch := fid.Epoch(c.Epoch)
 		if epoch == 0 || epoch > fid.MaxEpoch || uint32(c.Part) >= uint32(len(parts)) || len(o.Cuts) > int(fid.SlotList) {
 			return o, status.Errorf(status.Invalid, "a list of snapshots with the epoch %d, part %d", c.Epoch, c.Part)
 		}
-		o.Cuts = append(o.Cuts, undo.Cut{Epoch: epoch, Part: parts[c.Part], Transno: c.Transno})
+		o.Cuts = append(o.Cuts, undo.Cut{Epoch: epoch, Part: parts[c.Part], Transno: c.Transno, Unsure: slices.Sorted(slices.Values(c.Unsure))})
 	}
 	slices.SortFunc(o.Cuts, func(a, b undo.Cut) int { return int(a.Epoch) - int(b.Epoch) })
 	return o, nil

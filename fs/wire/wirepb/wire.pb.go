@@ -13640,7 +13640,7 @@ func (x *HistoryRequest) GetKeepOlder() bool {
 	return false
 }
 
-// ObjectVersion describes an object in one snapshot. sound says that the OST serves it, and late that the OST was absent from the cut.
+// ObjectVersion describes an object in one snapshot. sound says that the OST serves it.
 type ObjectVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Epoch         uint32                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
@@ -13649,7 +13649,6 @@ type ObjectVersion struct {
 	MtimeSec      int64                  `protobuf:"zigzag64,4,opt,name=mtime_sec,json=mtimeSec,proto3" json:"mtime_sec,omitempty"`
 	MtimeNsec     uint32                 `protobuf:"varint,5,opt,name=mtime_nsec,json=mtimeNsec,proto3" json:"mtime_nsec,omitempty"`
 	Sound         bool                   `protobuf:"varint,6,opt,name=sound,proto3" json:"sound,omitempty"`
-	Late          bool                   `protobuf:"varint,7,opt,name=late,proto3" json:"late,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13722,13 +13721,6 @@ func (x *ObjectVersion) GetMtimeNsec() uint32 {
 func (x *ObjectVersion) GetSound() bool {
 	if x != nil {
 		return x.Sound
-	}
-	return false
-}
-
-func (x *ObjectVersion) GetLate() bool {
-	if x != nil {
-		return x.Late
 	}
 	return false
 }
@@ -15461,10 +15453,12 @@ func (x *ParentsReply_Link) GetName() []byte {
 }
 
 type SnapshotRequest_Cut struct {
-	state         protoimpl.MessageState   `protogen:"open.v1"`
-	Epoch         uint32                   `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Part          SnapshotRequest_Cut_Part `protobuf:"varint,2,opt,name=part,proto3,enum=strake.wire.SnapshotRequest_Cut_Part" json:"part,omitempty"`
-	Transno       uint64                   `protobuf:"varint,3,opt,name=transno,proto3" json:"transno,omitempty"`
+	state   protoimpl.MessageState   `protogen:"open.v1"`
+	Epoch   uint32                   `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Part    SnapshotRequest_Cut_Part `protobuf:"varint,2,opt,name=part,proto3,enum=strake.wire.SnapshotRequest_Cut_Part" json:"part,omitempty"`
+	Transno uint64                   `protobuf:"varint,3,opt,name=transno,proto3" json:"transno,omitempty"`
+	// unsure has the IDs of objects of a MISSED cut that may differ from their other copies.
+	Unsure        []uint64 `protobuf:"varint,4,rep,packed,name=unsure,proto3" json:"unsure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -15518,6 +15512,13 @@ func (x *SnapshotRequest_Cut) GetTransno() uint64 {
 		return x.Transno
 	}
 	return 0
+}
+
+func (x *SnapshotRequest_Cut) GetUnsure() []uint64 {
+	if x != nil {
+		return x.Unsure
+	}
+	return nil
 }
 
 var File_wire_proto protoreflect.FileDescriptor
@@ -16786,7 +16787,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06DIGEST\x10\x03\x12\b\n" +
 	"\x04READ\x10\x04\x12\t\n" +
 	"\x05WRITE\x10\x05\x12\b\n" +
-	"\x04DROP\x10\x06\"\xb7\x01\n" +
+	"\x04DROP\x10\x06\"\xa3\x01\n" +
 	"\rObjectVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\rR\x05epoch\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
@@ -16794,19 +16795,19 @@ const file_wire_proto_rawDesc = "" +
 	"\tmtime_sec\x18\x04 \x01(\x12R\bmtimeSec\x12\x1d\n" +
 	"\n" +
 	"mtime_nsec\x18\x05 \x01(\rR\tmtimeNsec\x12\x14\n" +
-	"\x05sound\x18\x06 \x01(\bR\x05sound\x12\x12\n" +
-	"\x04late\x18\a \x01(\bR\x04late\"\x9b\x03\n" +
+	"\x05sound\x18\x06 \x01(\bR\x05sound\"\xb3\x03\n" +
 	"\x0fSnapshotRequest\x125\n" +
 	"\x04verb\x18\x01 \x01(\x0e2!.strake.wire.SnapshotRequest.VerbR\x04verb\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\x04R\x06serial\x124\n" +
 	"\x04cuts\x18\x03 \x03(\v2 .strake.wire.SnapshotRequest.CutR\x04cuts\x12\x1f\n" +
 	"\vkeep_others\x18\x04 \x01(\bR\n" +
 	"keepOthers\x12\x14\n" +
-	"\x05epoch\x18\x05 \x01(\rR\x05epoch\x1a\xa0\x01\n" +
+	"\x05epoch\x18\x05 \x01(\rR\x05epoch\x1a\xb8\x01\n" +
 	"\x03Cut\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\rR\x05epoch\x129\n" +
 	"\x04part\x18\x02 \x01(\x0e2%.strake.wire.SnapshotRequest.Cut.PartR\x04part\x12\x18\n" +
-	"\atransno\x18\x03 \x01(\x04R\atransno\".\n" +
+	"\atransno\x18\x03 \x01(\x04R\atransno\x12\x16\n" +
+	"\x06unsure\x18\x04 \x03(\x04R\x06unsure\".\n" +
 	"\x04Part\x12\r\n" +
 	"\tCONFIRMED\x10\x00\x12\n" +
 	"\n" +

@@ -11768,16 +11768,6 @@ func (m *ObjectVersion) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.Late {
-		i--
-		if m.Late {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x38
-	}
 	if m.Sound {
 		i--
 		if m.Sound {
@@ -11845,6 +11835,26 @@ func (m *SnapshotRequest_Cut) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.Unsure) > 0 {
+		var pksize2 int
+		for _, num := range m.Unsure {
+			pksize2 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize2
+		j1 := i
+		for _, num := range m.Unsure {
+			for num >= 1<<7 {
+				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j1++
+			}
+			dAtA[j1] = uint8(num)
+			j1++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
+		i--
+		dAtA[i] = 0x22
 	}
 	if m.Transno != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Transno))
@@ -17183,7 +17193,9 @@ var vtprotoPool_SnapshotRequest_Cut = sync.Pool{
 
 func (m *SnapshotRequest_Cut) ResetVT() {
 	if m != nil {
+		f0 := m.Unsure[:0]
 		m.Reset()
+		m.Unsure = f0
 	}
 }
 func (m *SnapshotRequest_Cut) ReturnToVTPool() {
@@ -22402,9 +22414,6 @@ func (m *ObjectVersion) SizeVT() (n int) {
 	if m.Sound {
 		n += 2
 	}
-	if m.Late {
-		n += 2
-	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -22423,6 +22432,13 @@ func (m *SnapshotRequest_Cut) SizeVT() (n int) {
 	}
 	if m.Transno != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Transno))
+	}
+	if len(m.Unsure) > 0 {
+		l = 0
+		for _, e := range m.Unsure {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
 	}
 	n += len(m.unknownFields)
 	return n
@@ -53429,26 +53445,6 @@ func (m *ObjectVersion) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Sound = bool(v != 0)
-		case 7:
-			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Late", wireType)
-			}
-			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
-			}
-			m.Late = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -53556,6 +53552,82 @@ func (m *SnapshotRequest_Cut) UnmarshalVT(dAtA []byte) error {
 				if b < 0x80 {
 					break
 				}
+			}
+		case 4:
+			if wireType == 0 {
+				var v uint64
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= uint64(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.Unsure = append(m.Unsure, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.Unsure) == 0 && cap(m.Unsure) < elementCount {
+					m.Unsure = make([]uint64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint64
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= uint64(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.Unsure = append(m.Unsure, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Unsure", wireType)
 			}
 		default:
 			iNdEx = preIndex

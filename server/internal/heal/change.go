@@ -142,6 +142,12 @@ func recallLayout(ctx context.Context, o *mdop.Op, f fid.FID, n *record.Inode) e
 	if err := o.Locks.Await(ctx, f, ldlm.EX, ldlm.Layout); err != nil {
 		return err
 	}
+	return recallAliases(ctx, o, f, n)
+}
+
+// recallAliases takes LAYOUT of the files of snapshots that have the objects of f. Their readers hold nothing of live files
+// meanwhile, so it may be called with any locks of those.
+func recallAliases(ctx context.Context, o *mdop.Op, f fid.FID, n *record.Inode) error {
 	o.Txn.SeesKeepers = true
 	var taken []fid.FID
 	for done := new(history.List); ; { // A snapshot may be made during a wait.

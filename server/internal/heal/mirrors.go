@@ -178,6 +178,9 @@ func (c *MirrorChange) Split(ctx context.Context, into *record.Inode, otherWrite
 		return err
 	}
 	var from, to record.Inode
+	if err := recallAliases(ctx, o, c.seen.FID, &from); err != nil {
+		return err
+	}
 	file, err := g.read(&o.Txn, c.seen.FID, &from)
 	if err != nil {
 		return err

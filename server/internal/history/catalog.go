@@ -78,6 +78,8 @@ type Snapshot struct {
 	Class string `json:",omitempty"`
 	// Missed has the OSTs that were absent from the cut, each with a transno that certainly precedes it.
 	Missed map[layout.OSTIndex]uint64 `json:",omitempty"`
+	// Unsure has, for such OSTs, the IDs of the objects that may have lacked writes of their other copies.
+	Unsure map[layout.OSTIndex][]uint64 `json:",omitempty"`
 	// Pending says that it is cut, and neither stored nor shown yet.
 	Pending bool `json:"-"`
 }
@@ -194,7 +196,7 @@ func (c *Catalog) List() *List {
 	return &c.unloaded
 }
 
-// Pin returns the present list, which stays so until Unpin. Its caller must not wait in between.
+// Pin returns the present list, which stays so until Unpin. A cut waits for that, so the caller waits for no client and no commit in between.
 func (c *Catalog) Pin() *List {
 	c.cut.RLock()
 	return c.List()

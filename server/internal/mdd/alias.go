@@ -164,7 +164,7 @@ func (a aliases) locate(s *history.Snapshot, n *record.Inode) error {
 	return nil
 }
 
-// takeObjects gives a component the aliases of those of its objects in the live layout that can serve a snapshot. It
+// takeObjects gives a component the aliases of those of its objects in the live layout that are in sync. It
 // reports whether each stripe has one.
 func takeObjects(c *layout.Component, live *layout.Layout, s *history.Snapshot) bool {
 	now := live.ByID(c.ID)
@@ -173,7 +173,8 @@ func takeObjects(c *layout.Component, live *layout.Layout, s *history.Snapshot) 
 	}
 	c.Stripes, c.Mirrors, c.Copies = now.Stripes, now.Mirrors, nil
 	for i := 0; len(now.Copies) > 0 && i < len(now.Stripes); i++ {
-		copies := servingCopies(now.CopiesOf(layout.StripeIndex(i)), live.Unsettled, s)
+		copies := slices.Clone(now.CopiesOf(layout.StripeIndex(i)))
+		copies = slices.DeleteFunc(copies, func(c layout.Copy) bool { return c.State != layout.InSync })
 		if len(copies) == 0 {
 			return false
 		}
@@ -187,20 +188,6 @@ func takeObjects(c *layout.Component, live *layout.Layout, s *history.Snapshot) 
 		c.Copies[i].Object = c.Copies[i].Object.At(s.Epoch)
 	}
 	return true
-}
-
-// servingCopies are the copies of a stripe that are in sync. One whose OST has missed the cut may differ from the others until the
-// file has been compared, and so has settled.
-func servingCopies(all []layout.Copy, unsettled bool, s *history.Snapshot) []layout.Copy {
-	inSync := slices.DeleteFunc(slices.Clone(all), func(c layout.Copy) bool { return c.State != layout.InSync })
-	present := slices.DeleteFunc(slices.Clone(inSync), func(c layout.Copy) bool {
-		_, missed := s.Missed[c.OST]
-		return missed
-	})
-	if unsettled && len(present) > 0 {
-		return present
-	}
-	return inSync
 }
 
 // holderOf finds the inode that has a data ID, in the live tables or in a snapshot.

@@ -97,7 +97,7 @@ func (r *Retention) Detach(n *record.Inode) {
 	}
 	r.forgetHome(n)
 	id := n.FID
-	id.Ver = uint32(list.Highest)
+	id.Ver = uint32(list.Highest) // No inode has a version, and no earlier snapshot has this epoch.
 	n.SetDataID(t.Env, id)
 	t.Tx.Put(t.NS.Snapshots.Tables.Homes(), t.key(id), t.key(n.FID))
 }

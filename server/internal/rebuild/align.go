@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -26,6 +27,33 @@ type Cut struct {
 	Epoch fid.Epoch
 	// Missed are the OSTs that were absent.
 	Missed map[layout.OSTIndex]uint64
+
+	mu     sync.Mutex
+	unsure map[layout.OSTIndex][]uint64 // guarded by mu
+}
+
+// noteUnsure notes the copies in sync of an aligned file that have missed the cut. They may lack a write of the others.
+func (c *Cut) noteUnsure(l *layout.Layout) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.unsure == nil {
+		c.unsure = map[layout.OSTIndex][]uint64{}
+	}
+	for s := range stripesOf(l) {
+		copies := s.filter(inSync)
+		for _, o := range copies {
+			if c.missed(o) && len(copies) > 1 {
+				c.unsure[o.OST] = append(c.unsure[o.OST], o.Object.ID)
+			}
+		}
+	}
+}
+
+// Unsure returns the IDs of the objects that Align could not reach, by OST. They must not serve the snapshot until they are repaired.
+func (c *Cut) Unsure() map[layout.OSTIndex][]uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.unsure)
 }
 
 func (c *Cut) missed(o layout.Copy) bool {
@@ -62,8 +90,7 @@ func (h *Healer) Unsettled(ctx context.Context) (files []fid.FID, err error) {
 	return files, err
 }
 
-// Align makes the copies of files equal in a pending snapshot. It waits for a step that is running on a file. A file with a
-// copy that has missed the cut must be compared before it settles, so settling has to be paused if there are such copies.
+// Align makes the copies of files equal in a pending snapshot. It waits for a step that is running on a file.
 func (h *Healer) Align(ctx context.Context, cut *Cut, files []fid.FID) error {
 	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(alignsAhead)
@@ -105,7 +132,7 @@ func (w work) align(ctx context.Context) error {
 			return errors.New("an OST with one of its copies has gone down")
 		}
 		p := w.newHistoryPass(file, sources, []fid.Epoch{cut.Epoch})
-		p.thorough = thorough
+		p.doubted, p.aligning = thorough, true
 		if err := p.run(ctx); err != nil {
 			return err
 		}
@@ -123,9 +150,7 @@ func (w work) align(ctx context.Context) error {
 	if !thorough && (situation{view: w.view.Load(), file: now}.doubted() || now.Nlink == 0) {
 		return errChanged
 	}
-	if slices.ContainsFunc(slices.Collect(now.Layout.Objects), func(c layout.Copy) bool { return inSync(c) && cut.missed(c) }) {
-		return w.o.Files.Doubt(ctx, file.FID)
-	}
+	cut.noteUnsure(&now.Layout)
 	return nil
 }
 

@@ -25,20 +25,22 @@ type historyPass struct {
 	*pass
 	// epochs are in ascending order.
 	epochs []uint32
-	// thorough compares all blocks, because the live bytes may differ.
-	thorough bool
+	// doubted says that the live bytes may differ. All blocks are then compared for a version that a member has to take from
+	// another one: a void one, or with aligning any.
+	doubted, aligning bool
 	// versions has each member's, in the order of epochs.
 	versions [][]*wirepb.ObjectVersion
 }
 
 // equalizeHistory runs a historyPass for all snapshots. It returns the pass to confirm, or nil if there are none.
-func (h *Healer) equalizeHistory(ctx context.Context, file *heal.File, copies []layout.Copy) (*pass, error) {
+func (h *Healer) equalizeHistory(ctx context.Context, file *heal.File, copies []layout.Copy, doubted bool) (*pass, error) {
 	for {
 		epochs := h.o.Epochs()
 		if len(epochs) == 0 || len(copies) < 2 {
 			return nil, nil
 		}
 		p := h.newHistoryPass(file, copies, epochs)
+		p.doubted = doubted
 		if err := p.run(ctx); err == nil || ctx.Err() != nil || slices.Equal(epochs, h.o.Epochs()) {
 			return p.pass, err
 		}
@@ -107,10 +109,26 @@ func (p *historyPass) describe(r *heldRange) (next uint64, err error) {
 		p.versions[i] = reply.Versions
 		next = min(next, reply.Next)
 	}
-	if p.thorough {
+	if p.wholeBytes() > 0 {
 		next = 0
 	}
 	return next, nil
+}
+
+// comparesWhole reports whether all blocks of a version are compared.
+func (p *historyPass) comparesWhole(version int) bool {
+	order := p.byRank(version)
+	return p.doubted && (p.aligning || p.rank(order[0], version) < p.rank(order[len(order)-1], version))
+}
+
+// wholeBytes is the size of the largest such version.
+func (p *historyPass) wholeBytes() (size uint64) {
+	for k := range p.epochs {
+		if p.comparesWhole(k) {
+			size = max(size, p.versions[p.byRank(k)[0]][k].Size)
+		}
+	}
+	return size
 }
 
 func (p *historyPass) errMalformed(member int) error {
@@ -121,10 +139,8 @@ func (p *historyPass) errMalformed(member int) error {
 func (p *historyPass) rank(member, version int) int {
 	switch v := p.versions[member][version]; {
 	case !inSync(p.members[member].Copy):
-		return 3
-	case !v.Sound:
 		return 2
-	case v.Late:
+	case !v.Sound:
 		return 1
 	}
 	return 0
@@ -140,8 +156,8 @@ func (p *historyPass) byRank(version int) []int {
 	return order
 }
 
-// setVersions gives each member the sizes and times of the best source. A copy in sync that was no such source does not
-// serve the version until its blocks are equal too, which final says.
+// setVersions gives each member the sizes and times of the best source. A copy in sync serves reads, so its void version
+// stays so until the blocks are equal too, which final says. A syncing copy serves nobody, and is marked sound at once.
 func (p *historyPass) setVersions(r *heldRange, final bool) error {
 	for i, m := range p.members {
 		q := &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_SET, Epochs: p.epochs}
@@ -197,14 +213,12 @@ func (p *historyPass) equalizeBlocks(r *heldRange, start uint64) (next uint64, e
 			err = x.equalizeVersion(k)
 		}
 	}
-	if p.thorough {
-		data := start + wire.HistoryBytes
-		if data == r.start+rangeBytes {
-			data = r.next()
-		}
-		if newest := len(p.epochs) - 1; data < p.versions[p.byRank(newest)[0]][newest].Size {
-			next = min(next, data)
-		}
+	data := start + wire.HistoryBytes
+	if data == r.start+rangeBytes {
+		data = r.next()
+	}
+	if p.doubted && data < p.wholeBytes() {
+		next = min(next, data)
 	}
 	return next, err
 }
@@ -240,7 +254,7 @@ func (x *historyRange) equalizeVersion(k int) error {
 			blocks[i] |= bits
 		}
 	}
-	if x.thorough {
+	if x.comparesWhole(k) {
 		blocks.add(0, historyBlocks)
 	}
 	if blocks == (blockSet{}) {

@@ -165,7 +165,7 @@ func (p *pass) run(ctx context.Context) error {
 
 // runHistory follows run, with the same copies or more.
 func (p *pass) runHistory(ctx context.Context, copies []layout.Copy) (err error) {
-	p.history, err = p.h.equalizeHistory(ctx, p.file, copies)
+	p.history, err = p.h.equalizeHistory(ctx, p.file, copies, false)
 	return err
 }
 

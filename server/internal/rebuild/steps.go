@@ -134,7 +134,7 @@ func (w work) repair(ctx context.Context) (failure error) {
 
 // repairHistory mends what snapshots have of the copies of a stripe.
 func (w work) repairHistory(ctx context.Context, copies []layout.Copy) error {
-	p, err := w.equalizeHistory(ctx, w.x.file, copies)
+	p, err := w.equalizeHistory(ctx, w.x.file, copies, w.x.file.Layout.Unsettled && w.x.doubted())
 	if err == nil && p != nil && p.changed {
 		_, err = w.confirm([]*pass{p})
 	}

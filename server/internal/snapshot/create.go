@@ -69,7 +69,7 @@ var errTooMany = status.Errorf(status.NoSpace,
 
 // create makes a snapshot. class is that of the schedule, or empty.
 func (m *Manager) create(ctx context.Context, name, class string) error {
-	if err := cmp.Or(m.mayCreate(name), m.awaitRecovery(ctx)); err != nil {
+	if err := cmp.Or(m.mayCreate(name), m.awaitReady(ctx)); err != nil {
 		return err
 	}
 	if err := m.turn.Acquire(ctx, 1); err != nil {
@@ -133,9 +133,7 @@ func (a *attempt) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if len(a.absent) == 0 {
-		resume()
-	}
+	resume()
 	cut := &rebuild.Cut{Epoch: a.snapshot.Epoch, Missed: a.snapshot.Missed}
 	for files = append(files, m.catalog.TakeSwapped()...); len(files) > 0; files = m.catalog.TakeSwapped() {
 		files = slices.DeleteFunc(files, func(f fid.FID) bool { return !m.o.MDT.IsNeeded(f) })
@@ -143,7 +141,7 @@ func (a *attempt) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return a.show()
+	return a.show(cut.Unsure())
 }
 
 // prepare does all that precedes the cut.
@@ -310,10 +308,10 @@ func (a *attempt) tellAll(ctx context.Context, wait time.Duration, request func(
 }
 
 // show stores the snapshot, with all changes of the MDT before it, and lets clients see it.
-func (a *attempt) show() error {
+func (a *attempt) show(unsure map[layout.OSTIndex][]uint64) error {
 	m := a.m
 	s := a.snapshot
-	s.Pending = false
+	s.Pending, s.Unsure = false, unsure
 	m.editing.Lock()
 	defer m.editing.Unlock()
 	err := m.commit(func(tx *store.Tx) {
@@ -324,5 +322,8 @@ func (a *attempt) show() error {
 		return refusal{err}
 	}
 	m.catalog.Set(s.Epoch, &s)
+	if len(s.Missed) > 0 {
+		m.osts.reorder()
+	}
 	return nil
 }

@@ -13,7 +13,8 @@
 // # The way of a snapshot
 //
 //  1. Write-back clients send what they have deferred, and the new epoch is committed.
-//  2. Each OST that is up holds new changes, lets the running ones end, and cuts.
+//  2. Each OST that is up holds new changes, lets the running ones end, and cuts. One that has spoilt three attempts
+//     counts as absent.
 //  3. While all of them hold, the MDT cuts, between two transactions.
 //  4. The OSTs are released. Each says whether its hold has lasted, once its cut is on disk.
 //  5. The healer aligns the copies of the files that were being written.

@@ -61,10 +61,12 @@ type Manager struct {
 	catalog   *history.Catalog
 	osts      *osts
 	scheduler *scheduler
-	sweeps    chan struct{}
-	making    atomic.Pointer[string]
-	turn      *semaphore.Weighted
-	editing   sync.Mutex
+	// ready is closed when the MDT has recovered, and the OSTs have not refused it.
+	ready   chan struct{}
+	sweeps  chan struct{}
+	making  atomic.Pointer[string]
+	turn    *semaphore.Weighted
+	editing sync.Mutex
 }
 
 // New makes a manager that lives until ctx ends, and enters its parameters. Run must follow.
@@ -72,7 +74,9 @@ func New(ctx context.Context, o Options) (*Manager, error) {
 	if o.Stats == nil {
 		o.Stats = stats.NewRegistry()
 	}
-	m := &Manager{o: o, life: ctx, catalog: o.MDT.Catalog(), sweeps: make(chan struct{}, 1), turn: semaphore.NewWeighted(1)}
+	m := &Manager{
+		o: o, life: ctx, catalog: o.MDT.Catalog(), ready: make(chan struct{}), sweeps: make(chan struct{}, 1), turn: semaphore.NewWeighted(1),
+	}
 	var err error
 	if m.osts, err = newOSTs(ctx, &m.o); err != nil {
 		return nil, err
@@ -96,9 +100,15 @@ func (m *Manager) newestSec() int64 {
 
 // Run works from the end of the MDT's recovery until the manager's context ends.
 func (m *Manager) Run() {
-	if m.awaitRecovery(m.life) != nil || !m.o.OSTs.AwaitConfirmed(m.life) {
+	select {
+	case <-m.o.OSTs.Recovered():
+	case <-m.life.Done():
 		return
 	}
+	if !m.o.OSTs.AwaitConfirmed(m.life) { // An outdated MDT would order the OSTs to drop newer snapshots.
+		return
+	}
+	close(m.ready)
 	if m.catalog.List().Highest > 0 {
 		signal(m.sweeps)
 	}
@@ -109,9 +119,18 @@ func (m *Manager) Run() {
 	all.Wait()
 }
 
-func (m *Manager) awaitRecovery(ctx context.Context) error {
+func (m *Manager) isReady() bool {
 	select {
-	case <-m.o.OSTs.Recovered():
+	case <-m.ready:
+		return true
+	default:
+		return false
+	}
+}
+
+func (m *Manager) awaitReady(ctx context.Context) error {
+	select {
+	case <-m.ready:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -143,7 +162,9 @@ func (m *Manager) Obey(ctx context.Context, o snapshots.Order) (snapshots.Status
 	case o.FSName != "" && o.FSName != m.o.FSName:
 		err = status.Errorf(status.NotExist, "the file system here is %s, not %.80q", m.o.FSName, o.FSName)
 	case o.Verb == snapshots.List:
-		m.osts.refresh(ctx)
+		if m.isReady() {
+			m.osts.refresh(ctx)
+		}
 	case o.Verb == snapshots.Create && o.Preview:
 		err = m.mayCreate(o.Name)
 	case o.Verb == snapshots.Create:
@@ -172,7 +193,7 @@ func (m *Manager) mayDestroy(name string) (*history.Snapshot, error) {
 
 // destroy removes a snapshot. Its space returns in the background. It needs no room on any disk.
 func (m *Manager) destroy(ctx context.Context, name string) error {
-	if err := m.awaitRecovery(ctx); err != nil {
+	if err := m.awaitReady(ctx); err != nil {
 		return err
 	}
 	m.editing.Lock()

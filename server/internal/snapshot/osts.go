@@ -27,6 +27,8 @@ const (
 	// usageEvery is how often an OST with history is asked for its space, and listWait how long a listing waits for that.
 	usageEvery = 30 * time.Second
 	listWait   = 2 * time.Second
+	// unsureMax is how many IDs of objects fit a request.
+	unsureMax = wire.BodyMax / 12
 	// downEvery is how often a request looks whether its OST has gone down.
 	downEvery = 200 * time.Millisecond
 )
@@ -126,12 +128,18 @@ func (s *osts) request(o order, ost layout.OSTIndex) *wirepb.SnapshotRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	q := &wirepb.SnapshotRequest{Serial: o.serial, KeepOthers: o.keepOthers}
+	room := unsureMax
 	for _, snapshot := range o.list.All {
 		c := &wirepb.SnapshotRequest_Cut{Epoch: uint32(snapshot.Epoch)}
 		switch transno, missed := snapshot.Missed[ost]; {
 		case snapshot.Epoch <= s.confirmed[ost]:
+		case missed && snapshot.Pending: // Its unsure objects are not known yet.
+			continue
+		case missed && len(snapshot.Unsure[ost]) > room: // With the transno 0 all objects are void, and are repaired.
+			c.Part = wirepb.SnapshotRequest_Cut_MISSED
 		case missed:
-			c.Part, c.Transno = wirepb.SnapshotRequest_Cut_MISSED, transno
+			c.Part, c.Transno, c.Unsure = wirepb.SnapshotRequest_Cut_MISSED, transno, snapshot.Unsure[ost]
+			room -= len(c.Unsure)
 		default:
 			c.Part = wirepb.SnapshotRequest_Cut_EARLIER
 		}
@@ -272,11 +280,6 @@ func (s *osts) tell(ctx context.Context, o *osp.OSP, wait time.Duration) error {
 
 // refresh asks the OSTs that are up for their space. One that is slow keeps its last figures.
 func (s *osts) refresh(ctx context.Context) {
-	select {
-	case <-s.o.OSTs.Recovered():
-	default:
-		return
-	}
 	var all sync.WaitGroup
 	for _, o := range s.o.OSTs.OSTs() {
 		if o.KeepsHistory() && o.Status().Up {

@@ -21,23 +21,45 @@ type Part byte
 
 // The parts.
 const (
-	// Made: the OST has made the cut. In an Order it stands for every cut that the OST has confirmed.
-	Made Part = iota
-	// Late: it was absent.
-	Late
-	// lost: it has made the cut and does not remember it, or has heard of a later one first.
+	// Confirmed: the OST has made the cut. An Order says so of every cut that the OST has heard of.
+	Confirmed Part = iota
+	// Missed: it was absent.
+	Missed
+	// lost: an Order has a Confirmed cut that the OST does not remember, or a Missed one below an epoch that it knows.
 	lost
-	// Before: the snapshot is older than the OST, and has nothing on it. Only an Order says so.
-	Before
+	// Earlier: the snapshot is older than the OST, and has nothing on it. The OST stores that as Confirmed.
+	Earlier
 )
 
-// Cut is a snapshot as one OST knows it. Its record in the book has the key "c" and the epoch, and as its value the part
-// (1 byte) and the transno (8).
+// Cut is a snapshot as one OST knows it. Its record in the book has the key "c" and the epoch. The value is the part
+// (1 byte), the transno (8), and the unsure IDs (8 each).
 type Cut struct {
 	Epoch fid.Epoch
 	Part  Part
 	// Transno is the last change that certainly precedes the snapshot. Of a lost cut it is when the loss was noticed.
 	Transno uint64
+	// Unsure has the IDs of the objects of a Missed cut that may have lacked writes of their other copies, in ascending order.
+	Unsure []uint64
+}
+
+func (c *Cut) encode() []byte {
+	b := binary.BigEndian.AppendUint64([]byte{byte(c.Part)}, c.Transno)
+	for _, id := range c.Unsure {
+		b = binary.BigEndian.AppendUint64(b, id)
+	}
+	return b
+}
+
+func decodeCut(key, value []byte) (c Cut, ok bool) {
+	if len(value) < 9 || len(value)%8 != 1 || Part(value[0]) > lost {
+		return c, false
+	}
+	_, c.Epoch = history.SplitEpoch(key)
+	c.Part, c.Transno = Part(value[0]), binary.BigEndian.Uint64(value[1:])
+	for id := range slices.Chunk(value[9:], 8) {
+		c.Unsure = append(c.Unsure, binary.BigEndian.Uint64(id))
+	}
+	return c, true
 }
 
 const keyCut = 'c'
@@ -64,9 +86,8 @@ func loadState(book history.Book) (*state, error) {
 		return nil, err
 	}
 	_, err = book.Each(keyCut, func(key, value []byte) { // The MDT brings a damaged one back as lost.
-		_, epoch := history.SplitEpoch(key)
-		if len(value) == 9 && Part(value[0]) <= lost {
-			st.add(Cut{Epoch: epoch, Part: Part(value[0]), Transno: binary.BigEndian.Uint64(value[1:])})
+		if c, ok := decodeCut(key, value); ok {
+			st.add(c)
 		}
 	})
 	return st, err
@@ -106,7 +127,8 @@ func (st *state) isSound(id fid.ObjectID, c *Cut, h *header) bool {
 	if c.Part == lost {
 		return vouchedAfter(c.Transno)
 	}
-	return h.trust == trustVouched || h.trust == trustOwn && h.transno <= c.Transno
+	_, unsure := slices.BinarySearch(c.Unsure, id.ID)
+	return h.trust == trustVouched || h.trust == trustOwn && h.transno <= c.Transno && !unsure
 }
 
 func (s *Store) replaceLocked(next *state) { close(s.state.Swap(next).replaced) }
@@ -115,7 +137,7 @@ func (s *Store) replaceLocked(next *state) { close(s.state.Swap(next).replaced) 
 type Order struct {
 	// Serial rises with each new list. An older order is refused.
 	Serial uint64
-	// Cuts are in order of epoch. The transno counts for those that are Late.
+	// Cuts are in order of epoch. The transno counts for those that are Missed.
 	Cuts []Cut
 	// KeepOthers keeps the snapshots that are not listed. An MDT that was restored does not know them all.
 	KeepOthers bool
@@ -191,7 +213,7 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 	needsSweep := false
 	for _, c := range was.cuts {
 		i := slices.IndexFunc(o.Cuts, func(listed Cut) bool { return listed.Epoch == c.Epoch })
-		if i >= 0 && o.Cuts[i].Part == Late && c.Part == Made { // A restored MDT has given the epoch to another snapshot.
+		if i >= 0 && o.Cuts[i].Part == Missed && c.Part == Confirmed { // A restored MDT has given the epoch to another snapshot.
 			continue
 		}
 		if i >= 0 || o.KeepOthers {
@@ -203,7 +225,7 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 	}
 	add := func(c Cut) {
 		next.add(c)
-		tx.Put(s.book.Table, cutKey(c.Epoch), binary.BigEndian.AppendUint64([]byte{byte(c.Part)}, c.Transno))
+		tx.Put(s.book.Table, cutKey(c.Epoch), c.encode())
 		s.book.PutHighest(tx, next.highest)
 	}
 	for _, c := range o.Cuts {
@@ -211,12 +233,12 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 			continue
 		}
 		switch {
-		case c.Part == Made, c.Epoch <= was.highest:
+		case c.Part == Confirmed, c.Epoch <= was.highest:
 			c.Part, c.Transno = lost, s.ofd.Transnos.Newest()
 			s.o.Log.Warn("this OST does not have the history of a snapshot: files with other copies are repaired, "+
 				"and the others give EIO in that snapshot", "target", s.o.Name, "epoch", c.Epoch)
-		case c.Part == Before:
-			c.Part, c.Transno = Made, s.ofd.Transnos.Newest()
+		case c.Part == Earlier:
+			c.Part, c.Transno = Confirmed, s.ofd.Transnos.Newest()
 		}
 		add(c)
 		needsSweep = true

@@ -5,8 +5,8 @@
 //
 // Those of packages ofd and history, and:
 //
-//   - cut: here, a snapshot as this OST knows it: its epoch, and the transno up to which changes belong to it. A late cut
-//     is one that the OST has missed and was told of afterwards. A lost cut is one that it has made, and forgotten.
+//   - cut: here, a snapshot as this OST knows it: its epoch, and the transno up to which changes belong to it. A missed cut
+//     is one that the OST was told of afterwards. A lost cut is one that it has made, and forgotten.
 //   - header: an object's size, times and data version before its first change in an epoch.
 //   - image: a block's bytes and checksum before its first change in an epoch. It may be a hole, or lost.
 //   - undo file: the sparse file that has the images of one object and epoch, at the object's offsets.

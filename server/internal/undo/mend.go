@@ -42,8 +42,8 @@ type Description struct {
 	Epoch        fid.Epoch
 	Size, Blocks uint64
 	Mtime        attr.Time
-	// Sound says that the version is not void. Late says that it rests on a late cut, so other copies go first.
-	Sound, Late bool
+	// Sound says that the version is not void.
+	Sound bool
 }
 
 // Describe describes the version of an epoch.
@@ -53,10 +53,7 @@ func (m Mender) Describe(epoch fid.Epoch) (Description, error) {
 		return Description{}, err
 	}
 	h := m.p.headerAt(epoch)
-	return Description{
-		Epoch: epoch, Size: h.size, Blocks: h.blocks, Mtime: h.mtime,
-		Sound: m.p.isSound(c), Late: c.Part == Late && h.trust != trustVouched,
-	}, nil
+	return Description{Epoch: epoch, Size: h.size, Blocks: h.blocks, Mtime: h.mtime, Sound: m.p.isSound(c)}, nil
 }
 
 // Set gives versions the size, times and soundness of their descriptions. The other versions stay as they are.
@@ -84,7 +81,7 @@ func (m Mender) Set(wanted []Description) error {
 
 func (m Mender) set(d *Description) {
 	now, _ := m.Describe(d.Epoch) // The cut exists.
-	if now.Size == d.Size && now.Mtime == d.Mtime && now.Sound == d.Sound && !(now.Sound && now.Late) {
+	if now.Size == d.Size && now.Mtime == d.Mtime && now.Sound == d.Sound {
 		return
 	}
 	h := header{trust: trustNone, size: min(d.Size, ofd.MaxObjectBytes), blocks: d.Blocks, mtime: d.Mtime}

@@ -118,7 +118,8 @@ func (s *Store) save(e *env.Env, ob *ofd.Object, runs []extent.Extent, zeroes bo
 	return err
 }
 
-// reach says that the snapshot of an epoch is the newest one in which the object has the bytes of ext.
+// reach names the newest snapshot in which the object was long enough to have the bytes of ext. A block there needs saving
+// unless it has an image of that epoch or a later one.
 type reach struct {
 	ext   extent.Extent
 	epoch fid.Epoch

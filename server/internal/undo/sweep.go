@@ -156,7 +156,7 @@ func (k *pruning) pruneSegment(p *past) error {
 			if kind == noImage {
 				continue
 			}
-			if seg.epoch <= k.highest && len(k.epochs.Within(before[i], seg.epoch)) == 0 {
+			if seg.epoch <= k.highest && !p.isRead(k.epochs.Within(before[i], seg.epoch), seg.offset(i)) {
 				unread.Add(i)
 			}
 			before[i] = seg.epoch
@@ -169,6 +169,14 @@ func (k *pruning) pruneSegment(p *past) error {
 		k.inUse[seg.epoch] = k.inUse[seg.epoch] || !seg.isEmpty()
 	}
 	return nil
+}
+
+// isRead reports whether the object reaches an offset in one of some snapshots.
+func (p *past) isRead(epochs history.Epochs, offset uint64) bool {
+	return slices.ContainsFunc(epochs, func(epoch fid.Epoch) bool {
+		h := headerAt(p.headers, epoch)
+		return h == nil || h.trust == trustNone || offset < h.size
+	})
 }
 
 func (k *pruning) pruneHeaders(p *past) error {
@@ -213,7 +221,7 @@ func (s *Store) removeStrayFiles(e *env.Env) (err error) {
 
 // reportVoid lists the objects with void versions as damaged, so that the healer mends them before anybody reads them.
 func (s *Store) reportVoid(e *env.Env, st *state) error {
-	if len(st.losses) == 0 && !slices.ContainsFunc(st.cuts, func(c Cut) bool { return c.Part != Made }) {
+	if len(st.losses) == 0 && !slices.ContainsFunc(st.cuts, func(c Cut) bool { return c.Part != Confirmed }) {
 		return nil
 	}
 	for from := []byte{}; from != nil && s.lifetime.Err() == nil; e.Reset() {
@@ -244,7 +252,9 @@ func (s *Store) suspects(e *env.Env, st *state, from []byte) (page []fid.ObjectI
 		id, _ := ofd.ParseObjectKey(key)
 		version, _, _ := ofd.DecodeLastChange(value)
 		unchanged := header{transno: version}
-		if slices.ContainsFunc(st.cuts, func(c Cut) bool { return (c.Part != Made || len(st.losses) > 0) && !st.isSound(id, &c, &unchanged) }) {
+		if slices.ContainsFunc(st.cuts, func(c Cut) bool {
+			return (c.Part != Confirmed || len(st.losses) > 0) && !st.isSound(id, &c, &unchanged)
+		}) {
 			page = append(page, id)
 		}
 		return true

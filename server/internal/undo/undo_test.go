@@ -203,9 +203,13 @@ func TestMissedCut(t *testing.T) {
 	for name, c := range map[string]struct {
 		part    Part
 		changed bool
+		unsure  []uint64
 		want    error
 	}{
-		"late, unchanged": {Late, false, nil}, "late, changed": {Late, true, status.IO}, "forgotten": {Made, false, status.IO},
+		"missed, unchanged": {Missed, false, nil, nil},
+		"missed, changed":   {Missed, true, nil, status.IO},
+		"missed, unsure":    {Missed, false, []uint64{1}, status.IO},
+		"forgotten":         {Confirmed, false, nil, status.IO},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
@@ -214,7 +218,9 @@ func TestMissedCut(t *testing.T) {
 			if c.changed {
 				r.write(0, []byte("after"))
 			}
-			must(t, r.Follow(t.Context(), Order{Cuts: []Cut{{Epoch: 1, Part: c.part, Transno: known}}}))
+			must(t, r.Follow(t.Context(), Order{Cuts: []Cut{{Epoch: 1, Part: c.part, Transno: known, Unsure: c.unsure}}}))
+			must(t, r.ofd.Transnos.Flush(t.Context()))
+			r.losePower(false)
 			r.write(0, []byte("latest"))
 			if got, err := r.readPast(1, 0); !errors.Is(err, c.want) || err == nil && string(got) != "before" {
 				t.Errorf("%q, %v; want the error %v", got, err, c.want)
@@ -274,4 +280,18 @@ func TestLostCommitsVoidVersions(t *testing.T) {
 	r.cut()
 	r.write(0, []byte("after"))
 	r.verify(rand.New(rand.NewPCG(0, 0)))
+}
+
+// TestSweepFreesWhatLiesBehindOlderVersions: a snapshot from before the object had bytes does not keep their images.
+func TestSweepFreesWhatLiesBehindOlderVersions(t *testing.T) {
+	r := newRig(t)
+	r.cut()
+	r.write(0, bytes.Repeat([]byte{1}, segmentBytes))
+	r.cut()
+	r.write(0, bytes.Repeat([]byte{2}, segmentBytes))
+	r.destroy(1)
+	must(t, r.sweep())
+	if usage, _, err := r.Usage(); len(usage) > 0 || err != nil {
+		t.Errorf("the usage is %v: %v", usage, err)
+	}
 }
