@@ -38,6 +38,9 @@ type trust struct {
 	keeper    *auth.Keeper                        // nil with --insecure
 	authority atomic.Pointer[authority.Authority] // nil but while the MGS is here
 
+	// asking is held shared during a request to the leader, which a new connection for new keys would cut off.
+	asking sync.RWMutex
+
 	secretMu sync.Mutex
 	secret   []byte // what home issues its own credentials with; guarded by secretMu
 }

@@ -226,10 +226,11 @@ func (n *Node) storeSecret(ctx context.Context) auth.Stage {
 	// The retirement closes all connections that were made with old certificates. If the followers lost theirs together, they would elect
 	// another leader. So they connect anew beforehand, one after the other.
 	if s.Stage().Rotating() && !bytes.Equal(secret, g.Secret()) && !n.HasMDT() {
-		if !isNextFollower(new(n.Replicas()), s.Stage()) {
+		if !isNextFollower(new(n.Replicas()), s.Stage()) || !n.trust.asking.TryLock() {
 			return 0
 		}
 		n.trust.guard.Disconnect(auth.HomeID)
+		n.trust.asking.Unlock()
 	}
 	if g.SetSecret(secret, uint32(s.Stage())) != nil {
 		return 0 // Health tells of a disk that fails, and strake key status of the replica.

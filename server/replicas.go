@@ -181,6 +181,8 @@ func (n *Node) AskLeader(ctx context.Context, verb string, in, out any) error {
 	if n.group() == nil {
 		return errNoMGS
 	}
+	n.trust.asking.RLock()
+	defer n.trust.asking.RUnlock()
 	return n.group().AskLeader(ctx, verb, in, out)
 }
 

@@ -332,3 +332,16 @@ func TestRestoreFromBeforeARotation(t *testing.T) {
 		t.Error(list)
 	}
 }
+
+// TestRotationOrderedOnAFollowerGetsItsReply: the follower connects anew for the new keys only after the leader has replied.
+// The leader takes its time here, because a server is down.
+func TestRotationOrderedOnAFollowerGetsItsReply(t *testing.T) {
+	g := newThreeHosts(t, clusterOptions{}, "")
+	followers := g.others(g.leader())
+	followers[1].kill(t)
+	if out, err := g.strake(followers[0], "key", "rotate"); err != nil {
+		t.Errorf("strake key rotate: %v: %s", err, out)
+	}
+	followers[1].again(t)
+	g.whole()
+}
