@@ -35,7 +35,7 @@ type DiffPage struct {
 	Entries []DiffEntry `json:"entries"`
 	// Unnamed has the inode numbers of modified files with more names than their inodes list.
 	Unnamed []uint64 `json:"unnamed,omitempty"`
-	// Denied counts the changes in directories that the caller may not list.
+	// Denied counts the changes in directories that the caller may not list, or whose paths are too long.
 	Denied int `json:"denied,omitempty"`
 	// Epochs are those of the two snapshots, which differ if a name has passed to another snapshot.
 	Epochs [2]uint32 `json:"epochs"`

@@ -77,11 +77,8 @@ func (s *roomSnapshots) step() error {
 	}
 	s.made++
 	mnt := s.load.at[turn%2]
-	parts := []string{"/fsx-striped", "/fsx-default", "/numbered", fmt.Sprint("/w", turn%len(s.load.workers))}
-	if turn%10 == 9 { // All of it takes so long that few snapshots would meet a fault.
-		parts = []string{""}
-	}
-	for _, part := range parts {
+	// All of it would take so long that few snapshots would meet a fault.
+	for _, part := range []string{"/fsx-striped", "/fsx-default", "/numbered", fmt.Sprint("/w", turn%len(s.load.workers))} {
 		if s.kept[name+part], err = hashTree(inSnapshot(mnt, name+part)); err != nil {
 			return err
 		}

@@ -44,7 +44,7 @@ func newSnapshotDiff() *cobra.Command {
 They are sorted, and relative to DIR, which is the current directory by default. Its time follows the changes, not the files.
 
 A rename is a removal and an addition. All that lies in an added directory is listed, but a removed directory is one line.
-If changes lie in directories that you may not list, the exit status is 1.`,
+If changes lie in directories that you may not list, or whose paths exceed 7.5 KiB, the exit status is 1.`,
 		Example: `  lfs snapshot diff monday tuesday /mnt/strake/home/ann
   lfs snapshot diff -0 monday tuesday /mnt/strake >changed`,
 		DisableFlagsInUseLine: true,
@@ -71,7 +71,7 @@ If changes lie in directories that you may not list, the exit status is 1.`,
 			}
 			printDiff(s, d.changes, asJSON, null)
 			if d.denied > 0 {
-				return errors.New("the list is incomplete: changes in directories that you may not list are left out")
+				return errors.New("the list is incomplete: changes in directories that you may not list, or whose paths are too long, are left out")
 			}
 			return nil
 		})

@@ -56,7 +56,7 @@ type differ struct {
 // place is where a directory lies, if both snapshots have it at the same path below Options.Dir.
 type place struct {
 	path []byte
-	// inside says that they do. open says that the caller may list it and all above it.
+	// inside says that they do. open says that the caller may list it and all above it, and that its path is not too long.
 	inside, open bool
 }
 
@@ -168,7 +168,8 @@ func (d *differ) change(c history.Change, position *uint64) (done bool, err erro
 // names adds the names that a modified inode has in both snapshots.
 func (d *differ) names(was, now *record.Inode, position *uint64) (done bool, err error) {
 	if now.FID == d.Dir {
-		return true, d.add(snapshots.Modified, now.Kind(), []byte("."))
+		d.add(snapshots.Modified, now.Kind(), []byte("."))
+		return true, nil
 	}
 	number := uint64(0)
 	for l, err := range now.Links.All {
@@ -254,16 +255,13 @@ func (d *differ) addIn(dir fid.FID, change snapshots.Change, kind uint8, name []
 		d.page.Denied++
 		return nil
 	}
-	return d.add(change, kind, join(at.path, name))
+	d.add(change, kind, join(at.path, name))
+	return nil
 }
 
-func (d *differ) add(change snapshots.Change, kind uint8, path []byte) error {
-	if len(path) > pathMax {
-		return status.Errorf(status.NameTooLong, "a changed path has %d bytes, at most %d: name a directory further down", len(path), pathMax)
-	}
+func (d *differ) add(change snapshots.Change, kind uint8, path []byte) {
 	d.page.Entries = append(d.page.Entries, snapshots.DiffEntry{Change: change, Kind: kind, Path: path})
 	d.used += len(path) + entryBytes
-	return nil
 }
 
 func join(dir, name []byte) []byte {
@@ -292,7 +290,10 @@ func (d *differ) placeOf(dir fid.FID) (at place, err error) {
 		if at, err = d.placeOf(parent.Dir); !at.inside {
 			return at, err
 		}
-		at.path = join(at.path, parent.Name)
+		at.open = at.open && len(at.path)+2*(attr.NameMax+1) <= pathMax // So that one deep tree neither fails a diff nor fills the memory.
+		if at.open {
+			at.path = join(at.path, parent.Name)
+		}
 	}
 	at.open = at.open && posix.MayListAndSearch(*d.Cred, was.Posix()) == nil && posix.MayListAndSearch(*d.Cred, now.Posix()) == nil
 	d.places[dir] = at
