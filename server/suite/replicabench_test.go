@@ -18,6 +18,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire"
 	"golang.org/x/sys/unix"
 )
 
@@ -133,7 +134,7 @@ func (g *replicaGroup) fill(files int) {
 		Dir: g.t.TempDir(), Timeout: g.limit, Log: slog.New(slog.DiscardHandler)})
 	must(g.t, err)
 	imp, err := rpc.NewImport(rpc.ImportOptions{Transport: rpc.NewTLS(guard), Addresses: []string{g.mgs}, FSName: "strake", Target: "strake-MDT0000",
-		UUID: [16]byte{1}, Kind: rpc.KindClient})
+		UUID: [16]byte{1}, Kind: rpc.KindClient, Features: wire.FeatureMirror | wire.FeatureData})
 	must(g.t, err)
 	defer imp.Close(ctx)
 	client := mdc.New(mdc.Options{Import: imp})

@@ -19,9 +19,9 @@ import (
 
 const (
 	costRounds = 5
-	costFiles  = 10000
-	costMiB    = 512
-	costWrites = 1000
+	costFiles  = 5000
+	costMiB    = 256
+	costWrites = 200
 )
 
 // costSide is one of two equal clusters, of which the second has 24 snapshots.
@@ -75,6 +75,7 @@ func (s *costSide) round(n int) {
 	root := s.next()
 	s.node(b, "client").terminate(b)
 	s.node(b, "client").again(b)
+	must(b, s.waitMounted())
 	s.time("read-stream", costMiB, func() {
 		f, err := os.Open(filepath.Join(root, dir, "stream"))
 		must(b, err)
@@ -82,6 +83,11 @@ func (s *costSide) round(n int) {
 		must(b, errors.Join(err, f.Close()))
 	})
 	s.time("read-files", costFiles, func() { run(b, root, "sh", "-c", "tar -cf - "+dir+" --exclude stream | cat >/dev/null") })
+
+	s.time("unlinks", costFiles, func() { each(s.mnt, unix.Unlink) })
+	s.time("creates-empty", costFiles, func() { each(s.mnt, func(path string) error { return os.WriteFile(path, nil, 0o644) }) })
+	s.next()
+	s.time("unlinks-empty", costFiles, func() { each(s.mnt, unix.Unlink) })
 
 	f, err := os.OpenFile(live+"/stream", os.O_WRONLY|syscall.O_DSYNC, 0)
 	must(b, err)
@@ -95,7 +101,6 @@ func (s *costSide) round(n int) {
 	s.time("overwrite-stream", costMiB, func() {
 		run(b, live, "dd", "if=/dev/zero", "of=stream", "bs=1M", fmt.Sprint("count=", costMiB), "conv=notrunc", "status=none")
 	})
-	s.time("unlinks", costFiles, func() { each(s.mnt, unix.Unlink) })
 }
 
 // BenchmarkSnapshotCosts compares the rates with 24 snapshots or more to those without, in rounds that take turns.

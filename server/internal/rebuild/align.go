@@ -17,7 +17,7 @@ import (
 )
 
 // A cut can fall between a client's writes to two copies. So before a snapshot is shown, the healer aligns the files that
-// were unsettled: it gives all copies in sync the primary's version.
+// were being written: it gives all copies in sync the primary's version.
 
 // alignsAhead is how many files are being aligned at a time.
 const alignsAhead = 256
@@ -32,8 +32,11 @@ type Cut struct {
 	unsure map[layout.OSTIndex][]uint64 // guarded by mu
 }
 
-// noteUnsure notes the copies in sync of an aligned file that have missed the cut. They may lack a write of the others.
+// noteUnsure notes the copies in sync of an unsettled file that have missed the cut. They may lack a write of the others.
 func (c *Cut) noteUnsure(l *layout.Layout) {
+	if len(c.Missed) == 0 {
+		return
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.unsure == nil {
@@ -80,11 +83,21 @@ func (h *Healer) PauseSettling() (resume func()) {
 	return h.settling.Unlock
 }
 
-// Unsettled lists the unsettled files.
-func (h *Healer) Unsettled(ctx context.Context) (files []fid.FID, err error) {
+// Unaligned lists the files whose copies may differ in a pending snapshot: the unsettled ones that had a writer at the cut,
+// or are in doubt. Settling must have been paused since before the cut.
+func (h *Healer) Unaligned(ctx context.Context, cut *Cut, written []fid.FID) (files []fid.FID, err error) {
+	written = slices.SortedFunc(slices.Values(written), fid.FID.Compare)
+	v := h.refresh()
 	err = h.eachQueued(ctx, func(f fid.FID) {
-		if file, err := h.o.Files.File(f); err == nil && file.Layout.Unsettled { // A snapshot cannot read a damaged inode either.
+		file, err := h.o.Files.File(f)
+		if err != nil || !file.Layout.Unsettled { // A snapshot cannot read a damaged inode either.
+			return
+		}
+		_, hadWriter := slices.BinarySearchFunc(written, f, fid.FID.Compare)
+		if hadWriter || file.Restored || (situation{view: v, file: file}).doubted() {
 			files = append(files, f)
+		} else {
+			cut.noteUnsure(&file.Layout) // An absent OST may have lost writes that it had not committed.
 		}
 	})
 	return files, err

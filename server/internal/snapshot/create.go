@@ -104,6 +104,8 @@ type attempt struct {
 	failures        map[layout.OSTIndex]int
 	snapshot        history.Snapshot
 	present, absent []*osp.OSP
+	// written are the files that had writers at the cut.
+	written []fid.FID
 	// held is how long the OSTs have held their changes.
 	held time.Duration
 }
@@ -129,12 +131,12 @@ func (a *attempt) run(ctx context.Context) (err error) {
 	if err := a.checkAbsent(ctx); err != nil {
 		return err
 	}
-	files, err := m.o.Healer.Unsettled(ctx)
+	cut := &rebuild.Cut{Epoch: a.snapshot.Epoch, Missed: a.snapshot.Missed}
+	files, err := m.o.Healer.Unaligned(ctx, cut, a.written)
 	if err != nil {
 		return err
 	}
 	resume()
-	cut := &rebuild.Cut{Epoch: a.snapshot.Epoch, Missed: a.snapshot.Missed}
 	for files = append(files, m.catalog.TakeSwapped()...); len(files) > 0; files = m.catalog.TakeSwapped() {
 		files = slices.DeleteFunc(files, func(f fid.FID) bool { return !m.o.MDT.IsNeeded(f) })
 		if err := m.o.Healer.Align(ctx, cut, files); err != nil {
@@ -244,11 +246,10 @@ func (a *attempt) cut(ctx context.Context) error {
 		q.Verb, q.Epoch = wirepb.SnapshotRequest_HOLD, uint32(epoch)
 		return q
 	})
-	var written []fid.FID
 	if err == nil {
 		a.snapshot.MadeNs = m.o.Clock().UnixNano()
 		m.catalog.Set(epoch, new(a.snapshot))
-		written, _ = m.o.MDT.Open()
+		a.written, _ = m.o.MDT.Open()
 	}
 	a.held = time.Since(began)
 	wait := commitWait
@@ -267,7 +268,7 @@ func (a *attempt) cut(ctx context.Context) error {
 		}
 		return err
 	}
-	return m.catalog.Touch(written, m.publish)
+	return m.catalog.Touch(a.written, m.publish)
 }
 
 // ostErrors are the errors of some OSTs.
