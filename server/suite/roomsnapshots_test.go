@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 )
 
@@ -110,4 +111,22 @@ func (s *roomSnapshots) finish() {
 	}
 	s.awaitNoHistory(s.t, s.leader().name)
 	clear(s.kept)
+}
+
+// TestSnapshotsOutlastEveryOST: under the torture's load, the disk of each OST in turn fails and is replaced.
+func TestSnapshotsOutlastEveryOST(t *testing.T) {
+	r := newMachineRoom(t, seed(t))
+	var disks []*roomDisk
+	for _, h := range r.racks {
+		disks = append(disks, h.disks[1:]...)
+	}
+	r.torture(len(disks), func([]roomFinding) {
+		fault := r.swapDisk(disks[0])
+		disks = disks[1:]
+		r.load.goesOn()
+		if fault.end != nil {
+			fault.end()
+		}
+		fault.runRecovery()
+	})
 }
