@@ -70,6 +70,9 @@ func (n *Node) stopTarget(ctx context.Context, name string) (string, error) {
 	found.turn.Lock()
 	defer found.turn.Unlock()
 	o := found.get().last
+	if o.served.Load() { // Its connection to the MDT ends with the next step.
+		o.ost.ReportLastPosition(ctx)
+	}
 	n.osts.takeOffline(o, errStoppedByHand)
 	if passes(found.get().offline) {
 		found.update(func(s *ostDirState) { s.offline = errStoppedByHand })

@@ -113,12 +113,12 @@ func (o *OST) reportSyncs(ctx context.Context) {
 	}
 }
 
-// lastReportTime bounds reportLastPosition, so that a silent MDT does not delay a stop.
+// lastReportTime bounds ReportLastPosition, so that a silent MDT does not delay a stop.
 const lastReportTime = 500 * time.Millisecond
 
-// reportLastPosition tells the MDT how far an OST that is about to stop has come. Without that, a snapshot from after the MDT's
+// ReportLastPosition tells the MDT how far an OST that is about to stop has come. Without that, a snapshot from after the MDT's
 // last poll would pass for current.
-func (o *OST) reportLastPosition(ctx context.Context) {
+func (o *OST) ReportLastPosition(ctx context.Context) {
 	conn := o.limits.masterConn()
 	if conn == nil || o.o.Device.Err() != nil || o.standing.current().mdt.IsZero() {
 		return

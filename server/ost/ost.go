@@ -377,7 +377,7 @@ func (o *OST) Err() error {
 
 // Close stops serving, waits for what runs until ctx ends, commits, and notes on disk that it stopped cleanly.
 func (o *OST) Close(ctx context.Context) error {
-	o.reportLastPosition(ctx)
+	o.ReportLastPosition(ctx)
 	o.t.Stop()
 	o.confirmations.stop()
 	if o.near != nil {

@@ -312,3 +312,23 @@ func TestScheduleOutlastsAFailover(t *testing.T) {
 	first.again(t)
 	g.whole()
 }
+
+// TestSnapshotWithoutAStoppedOST: a deactivated OST that was stopped in order has all that it had taken before.
+func TestSnapshotWithoutAStoppedOST(t *testing.T) {
+	c := newCluster(t, layoutProcesses, clusterOptions{osts: 2})
+	path, data := filepath.Join(c.mnt, "file"), pattern("last", 300<<10)
+	c.lfs(t, "setstripe", "-c", "1", "-i", "1", path)
+	must(t, writeAndSync(path, data))
+	c.mustLctl(t, []string{"oss1"}, "target_stop", "strake-OST0001")
+	c.mustLctl(t, []string{"mds"}, "deactivate", "-P", "strake-OST0001")
+	c.makeSnapshot(t, "without")
+	c.mustLctl(t, []string{"oss1"}, "target_start", "strake-OST0001")
+	c.mustLctl(t, []string{"mds"}, "activate", "-P", "strake-OST0001")
+	must(t, poll(startTimeout, func() error {
+		if _, err := hashFile(path); err != nil {
+			return retry("the live file: %v", err)
+		}
+		return nil
+	}))
+	must(t, differ(readPastCache(t, inSnapshot(c.mnt, "without", "file")), data, 0))
+}
