@@ -42,7 +42,8 @@ func checkDirectory(t *Target) (found []admin.Finding) {
 	return append(found, f)
 }
 
-const restoreDamaged = "List them with lfs find MOUNT --damaged, and restore them from a backup or remove them. "
+const restoreDamaged = "List them with lfs find MOUNT --damaged, and restore them from a backup or remove them. " +
+	"Keep one that reads without an error: only its snapshots are damaged. "
 
 // damagedFiles returns the findings about damaged files, repaired blocks and objects without a file. Damage in all copies
 // is one finding, whichever OSTs list the file.

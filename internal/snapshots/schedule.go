@@ -35,8 +35,8 @@ func ParseSchedule(text string) (Schedule, error) {
 		keep, err := strconv.ParseUint(count, 10, 16)
 		switch {
 		case !slices.Contains(classNames(), name) || err != nil || keep == 0:
-			return nil, fmt.Errorf("%.40q in the schedule of snapshots is not CLASS:COUNT, with a count from 1 on and one of the classes %s: "+
-				"write for example hourly:24,daily:7,weekly:4, or off", part, strings.Join(classNames(), ", "))
+			return nil, fmt.Errorf("%.40q in the schedule of snapshots is not CLASS:COUNT, with a count from 1 to %d and one of the classes %s: "+
+				"write for example hourly:24,daily:7,weekly:4, or off", part, Max-1, strings.Join(classNames(), ", "))
 		case slices.ContainsFunc(s, func(c Class) bool { return c.Name == name }):
 			return nil, fmt.Errorf("the schedule of snapshots has %s twice", name)
 		}

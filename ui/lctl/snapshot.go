@@ -40,7 +40,8 @@ Interrupting it does not stop the snapshot. To make snapshots regularly, set mgs
 		s.printf("Snapshot %s created\n", printable(*name))
 		for _, made := range st.Snapshots {
 			if made.Name == *name && len(made.Missed) > 0 {
-				s.say("note: it was made without %s", strings.Join(made.Missed, ", "))
+				s.say("note: it was made without %s. A file without another copy gives EIO in it if it was written when that OST was lost, or since",
+					strings.Join(made.Missed, ", "))
 			}
 		}
 		return nil

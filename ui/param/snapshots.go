@@ -2,7 +2,9 @@ package param
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/strakefs/strake/fs/status"
@@ -27,6 +29,9 @@ func (p *Process) Snapshots(o snapshots.Order) (st snapshots.Status, err error) 
 		p.Patience = snapshotChangeTime
 	}
 	err = p.exchange(opSnapshots, o, &st)
+	if (o.Verb == snapshots.Create || o.Verb == snapshots.Destroy) && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF)) {
+		return st, fmt.Errorf("%w: the MDS has stopped meanwhile; lctl snapshot_list tells whether this has taken effect", err)
+	}
 	if status.Of(err) == status.Protocol {
 		err = status.Errorf(status.NotSupport, "the MDS of this host (%s) is too old for snapshots: upgrade strake, and restart it", p.Version)
 	}

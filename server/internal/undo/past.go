@@ -246,7 +246,7 @@ func (p *past) put(seg *segment, blocks *Blocks, c *content) error {
 			seg.sums[i] = crc32c.Update(0, c.run(i, i+1))
 			data.Add(i)
 		case imageLost:
-			_ = p.report(seg.offset(i), "a snapshot has a block that was damaged when it was overwritten")
+			_ = p.report(seg.offset(i), detailLost)
 		}
 	}
 	p.note(seg, before)

@@ -13,8 +13,10 @@ import (
 )
 
 const (
-	detailVoid = "this copy does not have the object's bytes of a snapshot"
-	detailLost = "bytes that only a snapshot has are damaged"
+	detailVoid = "this copy lacks its bytes of a snapshot" + detailRemedy
+	detailLost = "bytes that only snapshots have are damaged" + detailRemedy
+	// detailRemedy follows each detail, since the file is listed by its live name.
+	detailRemedy = "; keep the live file, and destroy the snapshots that cannot read it"
 )
 
 // Version is an object as a snapshot has it. It belongs to one goroutine, and keeps first overwrites of the object

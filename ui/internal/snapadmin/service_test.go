@@ -144,8 +144,10 @@ func TestHealthDoesNotWaitForTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &fakeNode{takes: time.Hour}
 		s, _ := start(t, n)
-		if s.Health() != nil || s.Health() != nil {
-			t.Error("there is a status before the first read has ended")
+		for range 2 {
+			if s.Health() != nil {
+				t.Error("there is a status before the first read has ended")
+			}
 		}
 		s.tasks.running.Wait()
 		if h := s.Health(); h == nil || !h.Damaged || n.calls != 1 {
