@@ -10,10 +10,11 @@ import (
 // DataID names a file's objects for as long as they live, in whichever inode. It is the FID of the file that has had them
 // first. A swap of layouts exchanges the data IDs while there are snapshots, so that those find their objects.
 func (n *Inode) DataID() fid.FID {
-	if id, err := fid.FromKey(n.dataID); err == nil {
-		return id
+	if len(n.dataID) == 0 {
+		return n.FID.Live()
 	}
-	return n.FID.Live()
+	id, _ := fid.FromKey(n.dataID) // Decode has checked its length.
+	return id
 }
 
 // SetDataID sets the data ID, in e's memory.
