@@ -216,7 +216,8 @@ func TestSnapshotDiffAsUsersSeeIt(t *testing.T) {
 	must(t, os.Chmod(c.base, 0o755))
 	run(t, "", "cp", c.toolBinary(t), c.base+"/strake")
 	wantOutput(t, c.mnt+"/d", fmt.Sprintf("setpriv --reuid %d --regid %[1]d --clear-groups %s/strake lfs snapshot diff old new 2>&1 || echo $?",
-		limited, c.base), visible+"\nlfs snapshot diff: .: the list is incomplete: changes in directories that you may not list are left out\n1")
+		limited, c.base), visible+"\nlfs snapshot diff: .: the list is incomplete: "+
+		"changes in directories that you may not list, or whose paths are too long, are left out\n1")
 	for args, want := range map[string]struct {
 		status int
 		text   string

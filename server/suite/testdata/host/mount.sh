@@ -220,6 +220,10 @@ cat >verbs <<END
 0 lctl scrub_start
 0 lctl scrub_status
 0 lctl scrub_stop
+0 lctl snapshot_create -n s
+0 lctl snapshot_list
+0 lfs snapshot diff s s b
+0 lctl snapshot_destroy -n s
 0 lctl restored $mdt
 [1-9]* lctl target_stop two-OST0009
 [1-9]* lctl target_start $W/nowhere
