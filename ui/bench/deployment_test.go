@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"os"
+	"syscall"
 	"testing"
 
 	"github.com/strakefs/strake/ui/bench/load"
@@ -15,6 +16,8 @@ func TestReplicatedDeployment(t *testing.T) {
 		t.Skip("needs root and /dev/fuse")
 	}
 	t.Setenv("GORACE", "atexit_sleep_ms=0")
+	state := t.TempDir()
+	t.Setenv("STATE_DIRECTORY", state)
 	ctx := context.WithValue(t.Context(), tlsKey{}, true)
 	s, err := deployment{clients: 1, replicated: true}.start(ctx, t.TempDir())
 	if s != nil {
@@ -29,6 +32,10 @@ func TestReplicatedDeployment(t *testing.T) {
 	}
 	for _, name := range []string{"new", "restarted"} {
 		if name == "restarted" {
+			// Like a slow system disk, this FIFO delays the end of each server's start, while its targets already serve.
+			if err := syscall.Mkfifo(state+"/targets/slow.json", 0o600); err != nil {
+				t.Fatal(err)
+			}
 			if err := s.restartAll(ctx); err != nil {
 				t.Fatal(err)
 			}

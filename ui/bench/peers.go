@@ -326,6 +326,11 @@ func (s *system) restartAll(ctx context.Context) error {
 			return err
 		}
 	}
+	for _, p := range s.list { // Only now: a server's start may need the others.
+		if err := await(ctx, p.name+" to start", s.list, func() bool { return logged(p, "strake is up") }); err != nil {
+			return err
+		}
+	}
 	for i, p := range was[servers:] {
 		if err := s.start(p.name, nil, p.cmd.Args...); err != nil {
 			return err
