@@ -22,6 +22,8 @@ const (
 	costFiles  = 5000
 	costMiB    = 256
 	costWrites = 200
+	// costNewMiB is for a new stream. One of a second is too short to tell its rate from the disk's noise.
+	costNewMiB = 1024
 )
 
 // costSide is one of two equal clusters, of which the second has 24 snapshots.
@@ -64,13 +66,16 @@ func (s *costSide) round(n int) {
 	}
 	content := pattern(dir, 1<<20)
 	s.time("creates", costFiles, func() { each(s.mnt, func(path string) error { return os.WriteFile(path, content[:4096], 0o644) }) })
-	s.time("stream", costMiB, func() {
-		f, err := os.Create(live + "/stream")
-		for i := 0; i < costMiB && err == nil; i++ {
+	stream := func(path string, mib int) {
+		f, err := os.Create(path)
+		for i := 0; i < mib && err == nil; i++ {
 			_, err = f.Write(content)
 		}
 		must(b, errors.Join(err, f.Close()))
-	})
+	}
+	stream(live+"/stream", costMiB)
+	s.time("stream", costNewMiB, func() { stream(live+"/new", costNewMiB) })
+	must(b, os.Remove(live+"/new"))
 
 	root := s.next()
 	s.node(b, "client").terminate(b)

@@ -96,10 +96,12 @@ func (r *Recorder) Record(h *Images, e *env.Env, tx *store.Tx, epoch fid.Epoch, 
 	}
 	steps := tx.Steps // Images are appended behind them.
 	for i := range steps {
-		if steps[i].Table == inodes.Live {
-			if err := r.save(inodes, steps[i].Key); err != nil {
-				return err
-			}
+		s := &steps[i]
+		if s.Table != inodes.Live || s.Kind == store.Delta && r.hasImage(inodes, s.Key) {
+			continue
+		}
+		if err := r.save(inodes, s.Key); err != nil {
+			return err
 		}
 	}
 	for i := range steps {
@@ -130,6 +132,18 @@ func (r *Recorder) ownerIsNew(key []byte) bool {
 	}
 	image, err := r.h.Book.KV.Get(r.e, inodes.Images, imageKey(r.e, owner, r.epoch))
 	return err == nil && len(image) > 0 && image[0] == imageAbsent
+}
+
+// hasImage spares save's read of the live value for a key that changes often, such as a directory's.
+func (r *Recorder) hasImage(c *Cover, key []byte) bool {
+	image, err := r.h.Book.KV.Get(r.e, c.Images, imageKey(r.e, key, r.epoch))
+	if err != nil || len(image) == 0 {
+		return false
+	}
+	if k, fits := shortKeyOf(c, key); fits {
+		r.kinds[k] = image[0]
+	}
+	return true
 }
 
 // save adds a key's image, unless it has one in this epoch.
