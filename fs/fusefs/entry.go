@@ -150,7 +150,8 @@ func (f *FS) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fus
 	return fuse.OK
 }
 
-// isSnapshotList reports whether a name leads to a directory's snapshots. To a removal or a rename the MDT would take it for absent.
+// isSnapshotList reports whether a name leads to a directory's snapshots.
+// The MDT would answer its removal or rename with ENOENT, where EROFS is right.
 func isSnapshotList(ctx context.Context, c writeback.Client, who *mdc.Caller, dir fid.FID, name string) bool {
 	if name != fid.SnapshotsName {
 		return false

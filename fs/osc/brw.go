@@ -60,7 +60,7 @@ func (o *Object) fetch(ctx context.Context, b []byte, off uint64, lock ldlm.Hand
 		if err != nil {
 			return o.fail("read", off, err)
 		}
-		if r.body.Lock != 0 && !r.reply.Limited && o.id.Epoch() == 0 { // No file has a snapshot's bytes.
+		if r.body.Lock != 0 && !r.reply.Limited && o.id.Epoch() == 0 { // A snapshot's bytes cannot be read from the object's file on the OST.
 			o.osc.near.served(o.id, r.body.Lock, connects)
 		}
 		clear(b[got:n])

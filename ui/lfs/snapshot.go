@@ -44,7 +44,9 @@ func newSnapshotDiff() *cobra.Command {
 They are sorted, and relative to DIR, which is the current directory by default. Its time follows the changes, not the files.
 
 A rename is a removal and an addition. All that lies in an added directory is listed, but a removed directory is one line.
-If changes lie in directories that you may not list, or whose paths exceed 7.5 KiB, the exit status is 1.`,
+If the MDT cannot name all hard links of a changed file, diff searches the whole of DIR for them.
+The exit status is 1 if changes may be missing: in directories that you may not list, or under paths that are too long.
+The limit is 7.5 KiB, and within an added directory PATH_MAX for the path through .snapshots.`,
 		Example: `  lfs snapshot diff monday tuesday /mnt/strake/home/ann
   lfs snapshot diff -0 monday tuesday /mnt/strake >changed`,
 		DisableFlagsInUseLine: true,

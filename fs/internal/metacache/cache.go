@@ -133,7 +133,8 @@ func (c *Cache) LastSeen(e Entry) (f fid.FID, cached bool) {
 	return n.fid, n.leadsLocked(e.key())
 }
 
-// Absent reports whether a directory certainly has no such name. No lock covers the coming of fid.SnapshotsName.
+// Absent reports whether a directory certainly has no such name.
+// fid.SnapshotsName appears with the first snapshot, without a recall of the directory's lock, so its absence is never cached.
 func (c *Cache) Absent(e Entry) bool {
 	if e.Name == fid.SnapshotsName || !c.Names.Absent(e.Parent.Ino(), e.Name) {
 		return false
