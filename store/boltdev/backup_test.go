@@ -420,7 +420,20 @@ func TestBackupDoesNotHoldUpOperations(t *testing.T) {
 	if grown := dbSize() - before; grown > 64<<20 { // one step of growth
 		t.Errorf("the database has grown by %d bytes", grown)
 	}
-	if worst := at(with, 1); worst > max(took/2, 300*time.Millisecond) {
-		t.Errorf("an operation took %v while backups of %v ran", worst, took)
+	// The backup stands still after each slice until an operation is durable. A commit that waited for the backup would never end.
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	count := 0
+	commit := func(int64) {
+		count++
+		if err := errors.Join(put(count), d.WaitCommitted(ctx, d.Last())); err != nil {
+			t.Fatalf("an operation during slice %d of a backup: %v", count, err)
+		}
+	}
+	if _, err := d.Backup(t.Context(), boltdev.BackupOptions{Path: path, Progress: commit}); err != nil {
+		t.Fatal(err)
+	}
+	if count < size>>20 {
+		t.Errorf("a backup of %d MiB was read in %d slices", size>>20, count)
 	}
 }
