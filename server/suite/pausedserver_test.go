@@ -64,8 +64,10 @@ func TestPauseOfServersExtendsACallback(t *testing.T) {
 	t.Parallel()
 	m := newMounts(t, 2)
 	m.setParam(t, fmt.Sprintf("ldlm.lock_timeout=%d", int(pausedLimit.Seconds())))
-	must(t, os.WriteFile(m.at[1]+"/f", []byte("old"), 0o644))
 	holder := m.client(t, 1)
+	// The MDT closes the connection to announce the new timeout, and calls the newest locks back at the reconnect. The lock must be younger.
+	holder.said(t, `"connection lost","target":"strake-MDT0000"`, 1)
+	must(t, os.WriteFile(m.at[1]+"/f", []byte("old"), 0o644))
 	holder.signal(t, unix.SIGSTOP)
 	defer holder.signal(t, unix.SIGCONT)
 	const callbacks = "ldlm.namespaces.*MDT0000*.blocking_asts"
