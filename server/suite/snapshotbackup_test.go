@@ -128,6 +128,17 @@ func shuffleTree(rng *rand.Rand, root string, count int) {
 	}
 }
 
+// hadWriter reports whether the MDT had yet to learn of a file's close when a snapshot was made. Clients report closes in the background.
+func hadWriter(t testing.TB, snapshot, name string) bool {
+	t.Helper()
+	buf := make([]byte, 256)
+	n, err := unix.Lgetxattr(snapshot+"/"+name, virtual.Som, buf)
+	must(t, err)
+	var size virtual.SizeOnMDT
+	must(t, json.Unmarshal(buf[:n], &size))
+	return !size.Sure
+}
+
 // wantExactDiff compares the output of lfs snapshot diff with the two trees.
 func (c *cluster) wantExactDiff(t *testing.T, dir, from, to string) {
 	t.Helper()
@@ -159,6 +170,8 @@ func (c *cluster) wantExactDiff(t *testing.T, dir, from, to string) {
 		case a.copied != b.copied || a.ctime != b.ctime || moved[name]:
 			want = "M"
 		case !b.dir && b.links > 1: // Another of its names may have moved.
+			continue
+		case hadWriter(t, inSnapshot(dir, from), name), hadWriter(t, inSnapshot(dir, to), name):
 			continue
 		}
 		if got[name] != want {
@@ -199,6 +212,13 @@ func TestSnapshotDiffMatchesTheTrees(t *testing.T) {
 	}
 	c.wantExactDiff(t, top, "before", "pages")
 	c.wantExactDiff(t, top, "pages", "written")
+
+	// An added directory with paths beyond PATH_MAX.
+	c.script(t, "cd top; for i in $(seq 25); do mkdir "+long+"; cd -P "+long+"; done; touch bottom")
+	c.makeSnapshot(t, "deep")
+	if out := c.lfs(t, "snapshot", "diff", "written", "deep", top); !strings.Contains(out, "+ "+strings.Repeat(long+"/", 25)+"bottom\n") {
+		t.Errorf("the deepest file is missing from %d lines", strings.Count(out, "\n"))
+	}
 }
 
 func TestSnapshotDiffAsUsersSeeIt(t *testing.T) {

@@ -45,8 +45,7 @@ They are sorted, and relative to DIR, which is the current directory by default.
 
 A rename is a removal and an addition. All that lies in an added directory is listed, but a removed directory is one line.
 If the MDT cannot name all hard links of a changed file, diff searches the whole of DIR for them.
-The exit status is 1 if changes may be missing: in directories that you may not list, or under paths that are too long.
-The limit is 7.5 KiB, and within an added directory PATH_MAX for the path through .snapshots.`,
+The exit status is 1 if changes may be missing: in directories that you may not list, or under paths longer than 7.5 KiB.`,
 		Example: `  lfs snapshot diff monday tuesday /mnt/strake/home/ann
   lfs snapshot diff -0 monday tuesday /mnt/strake >changed`,
 		DisableFlagsInUseLine: true,

@@ -148,7 +148,13 @@ type listedInode struct {
 
 // list returns the entries of a directory below a top, by their paths. It reports what it cannot read.
 func (d *snapshotDiff) list(top, dir string) map[string]listedInode {
-	entries, err := os.ReadDir(top + "/" + dir)
+	short, done, err := shorten(top + "/" + dir)
+	if err != nil {
+		d.s.fail(top+"/"+dir, err)
+		return nil
+	}
+	defer done()
+	entries, err := os.ReadDir(short)
 	if err != nil {
 		d.s.fail(top+"/"+dir, err)
 	}
@@ -156,7 +162,7 @@ func (d *snapshotDiff) list(top, dir string) map[string]listedInode {
 	for _, e := range entries {
 		name := path.Join(dir, e.Name())
 		var st unix.Stat_t
-		if err := again(func() error { return unix.Lstat(top+"/"+name, &st) }); err != nil {
+		if err := again(func() error { return unix.Lstat(short+"/"+e.Name(), &st) }); err != nil {
 			d.s.fail(top+"/"+name, err)
 			continue
 		}
