@@ -97,8 +97,13 @@ func (r *Recorder) Record(h *Images, e *env.Env, tx *store.Tx, epoch fid.Epoch, 
 	steps := tx.Steps // Images are appended behind them.
 	for i := range steps {
 		s := &steps[i]
-		if s.Table != inodes.Live || s.Kind == store.Delta && r.hasImage(inodes, s.Key) {
+		if s.Table != inodes.Live {
 			continue
+		}
+		if s.Kind == store.Delta { // A directory changes often, so it mostly has its image. That spares save's read of the live value.
+			if _, found := r.imageKind(s.Key); found {
+				continue
+			}
 		}
 		if err := r.save(inodes, s.Key); err != nil {
 			return err
@@ -125,25 +130,23 @@ func (r *Recorder) ownerIsNew(key []byte) bool {
 	if len(key) < fid.KeySize {
 		return false
 	}
-	inodes, owner := &r.h.Covers[0], key[:fid.KeySize]
-	k, _ := shortKeyOf(inodes, owner)
-	if kind, known := r.kinds[k]; known {
-		return kind == imageAbsent
-	}
-	image, err := r.h.Book.KV.Get(r.e, inodes.Images, imageKey(r.e, owner, r.epoch))
-	return err == nil && len(image) > 0 && image[0] == imageAbsent
+	kind, found := r.imageKind(key[:fid.KeySize])
+	return found && kind == imageAbsent
 }
 
-// hasImage spares save's read of the live value for a key that changes often, such as a directory's.
-func (r *Recorder) hasImage(c *Cover, key []byte) bool {
-	image, err := r.h.Book.KV.Get(r.e, c.Images, imageKey(r.e, key, r.epoch))
+// imageKind returns the kind of the image that an inode has in this epoch, if it has a readable one.
+func (r *Recorder) imageKind(key []byte) (kind byte, found bool) {
+	inodes := &r.h.Covers[0]
+	k, _ := shortKeyOf(inodes, key)
+	if kind, known := r.kinds[k]; known {
+		return kind, true
+	}
+	image, err := r.h.Book.KV.Get(r.e, inodes.Images, imageKey(r.e, key, r.epoch))
 	if err != nil || len(image) == 0 {
-		return false
+		return 0, false
 	}
-	if k, fits := shortKeyOf(c, key); fits {
-		r.kinds[k] = image[0]
-	}
-	return true
+	r.kinds[k] = image[0]
+	return image[0], true
 }
 
 // save adds a key's image, unless it has one in this epoch.
