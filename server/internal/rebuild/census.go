@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/internal/handover"
 	"github.com/strakefs/strake/server/internal/heal"
 )
 
@@ -180,7 +181,7 @@ func (h *Healer) takeCensus() {
 		old.stop()
 	}
 	if len(c.misplaced(h.view.Load())) > 0 {
-		signal(h.resweep)
+		handover.Wake(h.resweep)
 	}
 	sleep(h.ctx, time.Since(began)) // An OST that comes and goes must not keep the MDT scanning.
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/huge"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/handover"
 	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/osp"
@@ -134,14 +135,14 @@ func (h *Healer) Run() {
 		changed, v := h.o.OSTs.Changed(), h.refresh()
 		h.pollOSTs(v)
 		h.noteDowntimes(v)
-		signal(h.rescan)
-		signal(h.reindex)
+		handover.Wake(h.rescan)
+		handover.Wake(h.reindex)
 		h.announce(v, rebuilding)
 		if !h.census.Load().fits(v) {
-			signal(h.recount)
+			handover.Wake(h.recount)
 		}
 		if v != seen {
-			signal(h.resweep)
+			handover.Wake(h.resweep)
 		}
 		tick := h.reviewDue(v != seen)
 		seen = v
@@ -199,7 +200,7 @@ func (h *Healer) wake(f fid.FID, urgent bool) {
 		h.overflow.Store(true)
 	}
 	if urgent {
-		signal(h.poke)
+		handover.Wake(h.poke)
 	}
 }
 
@@ -230,10 +231,10 @@ func (h *Healer) reviewDue(newView bool) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.lanes[laneSettle]) > 0 {
-		signal(h.resettle)
+		handover.Wake(h.resettle)
 	}
 	if len(h.lanes[laneLastCopy])+len(h.lanes[laneRebuild]) < jobsMax/16 && now.Sub(h.swept) > backoffMax && h.overflow.Swap(false) {
-		signal(h.resweep)
+		handover.Wake(h.resweep)
 	}
 	if len(h.jobs) == 0 {
 		return idleTick
@@ -250,7 +251,7 @@ func (h *Healer) SetPools(pools []layout.Pool) {
 	h.viewMu.Lock()
 	defer h.viewMu.Unlock()
 	h.pools = byName
-	signal(h.poke)
+	handover.Wake(h.poke)
 }
 
 // refresh returns the present view, which is the previous one if nothing has changed.
@@ -276,7 +277,7 @@ func (h *Healer) refresh() *view {
 		return old
 	}
 	h.view.Store(v)
-	signal(h.poke)
+	handover.Wake(h.poke)
 	return v
 }
 
@@ -322,7 +323,7 @@ func (h *Healer) sweep() {
 	if err != nil && h.ctx.Err() == nil {
 		h.o.Log.Error("looking for files that lack copies", "err", err)
 		sleep(h.ctx, backoffMax)
-		signal(h.resweep)
+		handover.Wake(h.resweep)
 	}
 }
 

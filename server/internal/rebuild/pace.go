@@ -223,11 +223,3 @@ func (p *pacer) reset() {
 	}
 	p.grantLocked()
 }
-
-// signal leaves one token in c.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}

@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/handover"
 	"github.com/strakefs/strake/internal/redundancy"
 )
 
@@ -45,7 +46,7 @@ func (h *Healer) register() {
 			}
 			value.Store(n)
 			h.pace.reset()
-			signal(h.poke)
+			handover.Wake(h.poke)
 			return nil
 		})
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/handover"
 	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/internal/rebuild"
@@ -110,7 +111,7 @@ func (m *Manager) Run() {
 	}
 	close(m.ready)
 	if m.catalog.List().Highest > 0 {
-		signal(m.sweeps)
+		handover.Wake(m.sweeps)
 	}
 	var all sync.WaitGroup
 	all.Go(m.osts.run)
@@ -134,13 +135,6 @@ func (m *Manager) awaitReady(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	}
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 
@@ -216,7 +210,7 @@ func (m *Manager) destroy(ctx context.Context, name string) error {
 func (m *Manager) forget(epoch fid.Epoch) {
 	m.catalog.Set(epoch, nil)
 	m.osts.reorder()
-	signal(m.sweeps)
+	handover.Wake(m.sweeps)
 }
 
 // recall makes the clients drop what they have cached in slots. That goes on if ctx ends first.

@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/handover"
 	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/osp"
@@ -90,7 +91,7 @@ func (s *osts) reorder() {
 	if !s.cutting {
 		list := s.o.MDT.Catalog().List()
 		s.order = order{serial: s.order.serial + 1, list: list, keepOthers: restored || list.Damaged}
-		signal(s.wake)
+		handover.Wake(s.wake)
 	}
 }
 
@@ -110,7 +111,7 @@ func (s *osts) endCut() {
 	s.order.serial += 2 // It overtakes that of beginCut.
 	s.order.list = s.o.MDT.Catalog().List()
 	s.mu.Unlock()
-	signal(s.wake)
+	handover.Wake(s.wake)
 }
 
 // highest is the highest epoch that an OST has told of. After a restore it is above the MDT's.
@@ -265,7 +266,7 @@ func (s *osts) follow(o *osp.OSP) {
 	case err != nil:
 		st.next = time.Now().Add(followRetry / 2)
 	case st.serial != s.order.serial:
-		signal(s.wake)
+		handover.Wake(s.wake)
 	case len(s.order.list.All) > 0 || len(st.usage) > 0:
 		st.next = time.Now().Add(usageEvery)
 	}
