@@ -132,7 +132,7 @@ check-arm64:
 	$(GOENV) GOARCH=arm64 go build -gcflags='all=-N -l -dwarf=false' ./...
 
 soak:
-	@.ci/install --packages
+	@.ci/install --soak
 	@$(MAKE) --no-print-directory build
 	STRAKE_SOAK=1 STRAKE_SUITE_BIN=$(CURDIR)/bin/strake go test -count=1 -timeout 12h -v ./...
 	go test -race -count=1 -timeout 1h $(INPROCESS)
