@@ -141,12 +141,47 @@ func preemptedReadersOfAGrowingFile(t *testing.T, _ *mounts, a, b string) {
 
 // preemptedSplicesOfAGrowingFile is the same for splice(2) and sendfile(2), which send no request after the first growth either.
 func preemptedSplicesOfAGrowingFile(t *testing.T, _ *mounts, a, b string) {
-	growBesideReaders(t, a, b, 3, func(fd int, buf []byte, offset int64, pipe [2]int) (int, error) {
-		if _, err := unix.Splice(fd, &offset, pipe[1], nil, len(buf), 0); err != nil {
-			return 0, err
+	growBesideReaders(t, a, b, 3, readBySplice)
+}
+
+func readBySplice(fd int, buf []byte, offset int64, pipe [2]int) (int, error) {
+	if _, err := unix.Splice(fd, &offset, pipe[1], nil, len(buf), 0); err != nil {
+		return 0, err
+	}
+	return unix.Read(pipe[0], buf)
+}
+
+// starvedSplicesBesideAppends: the readers get hardly any processor time during an append of their own mount, and begin no further read. So nobody
+// reads the last page again, which the kernel has removed by itself before the WRITE.
+func starvedSplicesBesideAppends(t *testing.T, _ *mounts, a, _ string) {
+	const readers, appends = 48, 6
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(readers + runtime.NumCPU() + 2))
+	record := bytes.Repeat([]byte("x"), 100)
+	must(t, os.WriteFile(a+"/f", record, 0o644))
+	file, appender := openFile(t, a+"/f", unix.O_RDONLY), openFile(t, a+"/f", unix.O_WRONLY|unix.O_APPEND)
+	for range appends {
+		_, err := file.ReadAt(make([]byte, 1), 0)
+		must(t, err)
+		var stop, appended atomic.Bool
+		var started sync.WaitGroup
+		var tasks errgroup.Group
+		for range readers {
+			started.Add(1)
+			tasks.Go(func() error { return readUntil(int(file.Fd()), readBySplice, started.Done, &stop) })
 		}
-		return unix.Read(pipe[0], buf)
-	})
+		started.Wait()
+		for range runtime.NumCPU() {
+			tasks.Go(func() error {
+				for !appended.Load() {
+				}
+				return nil
+			})
+		}
+		stop.Store(true)
+		_, wrote := appender.Write(record)
+		appended.Store(true)
+		must(t, errors.Join(wrote, tasks.Wait()))
+	}
 }
 
 // readCall reads a file at an offset, and may use an empty pipe for that.

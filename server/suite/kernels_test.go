@@ -41,7 +41,7 @@ func runKernelCases(t *testing.T, m *mounts) {
 		{"growth", growthReachesMappings}, {"follow", tailOfALocalWriter}, {"rewrite", rewritesBesideTruncates},
 		{"empty", appendsBesideTruncatingOpens}, {"preempt", preemptedReadersOfAGrowingFile}, {"store", writesBesideStores},
 		{"answer", storesAnswerWrites}, {"splice", preemptedSplicesOfAGrowingFile}, {"hole", writeFollowsAStoreIntoAHole},
-		{"refill", preemptedReadersOfARewrittenFile}, {"neighbour", neighboursShareEveryPage},
+		{"refill", preemptedReadersOfARewrittenFile}, {"neighbour", neighboursShareEveryPage}, {"starve", starvedSplicesBesideAppends},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			roots := m.folders(t)

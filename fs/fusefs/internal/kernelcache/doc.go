@@ -45,7 +45,7 @@
 //
 // Invariant: the kernel's size does not grow over bytes that were written past the page cache until their pages are dropped (size.go, drop.go).
 //
-// Invariant: the kernel's size does not grow while a reader is between taking a page with zeros behind the end and reading the size (admit.go).
+// Invariant: the kernel's size does not grow while a reader is between taking a page with zeros behind the end and reading the size (admit.go, lastpage.go).
 //
 // Invariant: no paged write runs while the kernel's size is larger than the file's, unless a truncate came without a pause (truncate.go).
 //

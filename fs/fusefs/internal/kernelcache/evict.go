@@ -15,7 +15,7 @@ import (
 //
 // A notification drops a page even if a reader has it. POSIX_FADV_DONTNEED evicts only a page that nobody has. So the
 // last page is evicted instead of dropped. Where that fails, the next growth lists the busy threads again, and waits
-// for those that cannot be seen (grace.go).
+// for those that cannot be seen (grace.go). It also lists them if the kernel has removed the page first (lastpage.go).
 
 // evictWait bounds an eviction for readers that cannot be seen. A page that is mapped, or lies in a pipe, cannot be evicted.
 const evictWait = 200 * time.Millisecond
@@ -28,7 +28,7 @@ type lastPageFate uint8
 const (
 	// lastPageUnaffected says that the drop takes no page with zeros behind the end from any reader.
 	lastPageUnaffected lastPageFate = iota
-	// lastPageEvicted says that the page is gone, and that no reader has it.
+	// lastPageEvicted says that the page is gone, and that no reader has it, or else that the next growth lists the busy threads.
 	lastPageEvicted
 	// lastPageInUse says that the page has to be dropped, and that a reader may keep it.
 	lastPageInUse
@@ -89,17 +89,8 @@ func (p *Pages) evictLastPage(node uint64, off, end int64, locked []int64) (page
 		release := p.unseen.holdReads(node)
 		defer release()
 	}
-	// Where a handle past the page cache can be mapped, cachestat(2) exists. A handle through the page cache must not
-	// be opened there: the open waits for parallel direct writes, which may be waiting for this drop.
-	e := pageEviction{node: node, page: page, insists: insists, paged: !p.features.has(featureDirectMmap)}
-	result := make(chan error, 2)
-	p.wait.Go(func() {
-		result <- p.withFile(node, unix.O_RDONLY, &internalReplies{paged: e.paged}, func(fd int) error {
-			result <- e.run(p.life, fd, &p.writes) // Before the close, which waits for the inode's lock before Linux 5.16.
-			return nil
-		})
-	})
-	err = <-result
+	expected, evicted := f.beginEviction(uint64(page))
+	found, err := p.sizes.kernel.evict(pageEviction{node: node, page: page, insists: insists, looksFirst: expected})
 	if errors.Is(err, context.DeadlineExceeded) {
 		f.eviction.failedAt.Store(size)
 	}
@@ -107,6 +98,7 @@ func (p *Pages) evictLastPage(node uint64, off, end int64, locked []int64) (page
 		return page, lastPageInUse
 	}
 	proven()
+	evicted(found)
 	return page, lastPageEvicted
 }
 
@@ -114,51 +106,87 @@ func (p *Pages) evictLastPage(node uint64, off, end int64, locked []int64) (page
 type pageEviction struct {
 	node uint64
 	page int64
-	// insists says that it is tried for evictWait, and not just once. paged is as for tryEvict.
-	insists, paged bool
+	// insists says that it is tried for evictWait, and not just once. looksFirst asks whether the page was in the cache.
+	insists, looksFirst bool
 }
 
-// run returns nil when the page is not in the cache.
-func (e pageEviction) run(ctx context.Context, fd int, writes *writeTable) error {
+func (k mountedKernel) evict(e pageEviction) (found bool, err error) {
+	m := k.m
+	// Where a handle past the page cache can be mapped, cachestat(2) exists. A handle through the page cache must not
+	// be opened there: the open waits for parallel direct writes, which may be waiting for this drop.
+	paged := !m.features.has(featureDirectMmap)
+	result := make(chan error, 2)
+	m.wait.Go(func() {
+		result <- m.withFile(e.node, unix.O_RDONLY, &internalReplies{paged: paged}, func(fd int) (err error) {
+			found, err = e.run(m.life, cachedPage{fd: fd, offset: e.page, paged: paged}, &m.writes)
+			result <- err // Before the close, which waits for the inode's lock before Linux 5.16.
+			return nil
+		})
+	})
+	err = <-result
+	return found, err
+}
+
+// run returns nil when the page is not in the cache. found says that it was there before the last try.
+func (e pageEviction) run(ctx context.Context, page cachedPage, writes *writeTable) (found bool, err error) {
 	hasPage := func(w *writing) bool { return !w.past && w.off < e.page+int64(pageSize()) && w.end > e.page }
 	ctx, cancel := context.WithTimeout(ctx, evictWait)
 	defer cancel()
 	var failure error
-	err := pollUntil(ctx, func() bool {
+	err = pollUntil(ctx, func() bool {
 		if writes.anyOf(e.node, hasPage) {
 			failure = errPageInUse
 			return true
 		}
-		failure = tryEvict(fd, e.page, e.paged)
+		if e.looksFirst {
+			found, failure = page.present()
+			if failure != nil {
+				return true
+			}
+		}
+		failure = page.tryEvict()
 		return !e.insists || !errors.Is(failure, errPageInUse)
 	})
-	return errors.Join(err, failure)
+	return found, errors.Join(err, failure)
 }
 
-// tryEvict evicts a page, or fails with errPageInUse. paged says that fd reads through the page cache, and that its READs fail.
-func tryEvict(fd int, page int64, paged bool) error {
-	if err := unix.Fadvise(fd, page, int64(pageSize()), unix.FADV_DONTNEED); err != nil {
+// cachedPage is a page of an open file. paged says that fd reads through the page cache, and that its READs fail.
+type cachedPage struct {
+	fd     int
+	offset int64
+	paged  bool
+}
+
+// tryEvict evicts the page, or fails with errPageInUse.
+func (c cachedPage) tryEvict() error {
+	if err := unix.Fadvise(c.fd, c.offset, int64(pageSize()), unix.FADV_DONTNEED); err != nil {
 		return err
 	}
-	if !paged {
+	present, err := c.present()
+	if present {
+		return errPageInUse
+	}
+	return err
+}
+
+// present reports whether the page is in the cache.
+func (c cachedPage) present() (bool, error) {
+	if !c.paged {
 		var pages unix.Cachestat_t
-		err := unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(page), Len: pageSize()}, &pages, 0)
-		if err == nil && pages.Cache > 0 {
-			return errPageInUse
-		}
-		return err
+		err := unix.Cachestat(uint(c.fd), &unix.CachestatRange{Off: uint64(c.offset), Len: pageSize()}, &pages, 0)
+		return err == nil && pages.Cache > 0, err
 	}
-	if err := unix.Fadvise(fd, 0, 0, unix.FADV_RANDOM); err != nil { // Read-ahead would lock other pages.
-		return err
+	if err := unix.Fadvise(c.fd, 0, 0, unix.FADV_RANDOM); err != nil { // Read-ahead would lock other pages.
+		return false, err
 	}
-	n, err := unix.Pread(fd, make([]byte, 1), page)
+	n, err := unix.Pread(c.fd, make([]byte, 1), c.offset)
 	switch {
 	case errors.Is(err, unix.EIO): // The kernel has sent a READ for it.
-		return nil
+		return false, nil
 	case err != nil:
-		return err
+		return false, err
 	case n == 0:
-		return errors.New("the file has shrunk")
+		return false, errors.New("the file has shrunk")
 	}
-	return errPageInUse
+	return true, nil
 }

@@ -26,6 +26,8 @@ type fakeKernel struct {
 	cacheEnd, kernelEnd int
 	size                atomic.Uint64
 	unique              uint64
+	// hasLastPage says that the page where the file ends is in the cache.
+	hasLastPage atomic.Bool
 
 	mu sync.Mutex
 	// resizes are the changes of the size since the last call of expect. guarded by mu
@@ -89,6 +91,10 @@ func (k *fakeKernel) refresh(node uint64, replies *internalReplies) error {
 	return err
 }
 
+func (k *fakeKernel) evict(e pageEviction) (bool, error) {
+	return k.hasLastPage.Swap(false) && e.looksFirst, nil
+}
+
 func (k *fakeKernel) resize(how string, size uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -146,6 +152,7 @@ type fakeFile struct {
 	id               fid.FID
 	size             uint64
 	shared, mappable bool
+	pagedReaders     bool
 	// agreed is the size that the kernel was last found to agree with.
 	agreed   uint64
 	refills  Refills
@@ -153,7 +160,7 @@ type fakeFile struct {
 }
 
 func (f *fakeFile) Alone() bool                                { return !f.shared }
-func (f *fakeFile) HasPagedReaders() bool                      { return false }
+func (f *fakeFile) HasPagedReaders() bool                      { return f.pagedReaders }
 func (f *fakeFile) Paged() bool                                { return true }
 func (f *fakeFile) Reachable() bool                            { return true }
 func (f *fakeFile) SharedSize() bool                           { return f.shared }
@@ -174,9 +181,11 @@ type fakeClient struct {
 	file *fakeFile
 }
 
-func (fakeClient) Renaming() bool                                  { return false }
-func (c fakeClient) Mappable(fid.FID) bool                         { return c.file.mappable }
-func (c fakeClient) ReadsPages(fid.FID) (reads, alone bool)        { return false, !c.file.shared }
+func (fakeClient) Renaming() bool          { return false }
+func (c fakeClient) Mappable(fid.FID) bool { return c.file.mappable }
+func (c fakeClient) ReadsPages(fid.FID) (reads, alone bool) {
+	return c.file.pagedReaders, !c.file.shared
+}
 func (fakeClient) Resized(fid.FID)                                 {}
 func (fakeClient) WaitingPages(fid.FID) []extent.Extent            { return nil }
 func (c fakeClient) SharedSize(fid.FID) (shared, pagedWriter bool) { return c.file.shared, false }

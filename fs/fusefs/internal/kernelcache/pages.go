@@ -58,6 +58,9 @@ func (p *Pages) Read(ctx Request, h File, in *fuse.ReadIn, buf []byte) (int, err
 	if !p.canObserve(&in.InHeader) { // It may have got the descriptor from a process that can be.
 		p.unseen.exist.Store(true)
 	}
+	if err == nil {
+		p.readers.noteFill(in.NodeId, in.Offset, uint64(n), uint64(len(buf)))
+	}
 	if n < len(buf) {
 		p.readers.notePadding(in.NodeId, in.Offset+uint64(n))
 	}
@@ -132,6 +135,9 @@ func (p *Pages) execute(ctx Request, h File, in *fuse.WriteIn, w WritePlan, writ
 	w.Paged = !w.Mapped && in.WriteFlags&fuse.WRITE_LOCKOWNER == 0 // Only a write past the page cache names its lock owner.
 	pending := p.writes.begin(in, &w)
 	defer p.writes.end(node, pending)
+	if pending.past && (p.features.has(featureDirectMmap) || in.Flags&syscall.O_DIRECT != 0) {
+		p.readers.noteKernelDrop(node)
+	}
 	w.Executed = &pending.executed
 	err := p.admitWrite(h, in, &w)
 	if err == nil {

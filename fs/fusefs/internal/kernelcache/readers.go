@@ -59,6 +59,7 @@ type fileReaders struct {
 	complete bool
 	// paddedFrom is the highest end of file that a READ has shown. guarded by mu
 	paddedFrom uint64
+	fills      lastPageFills // guarded by mu
 }
 
 // readerTable has the readers of open files that are shared or watched, by node. Safe for concurrent use.

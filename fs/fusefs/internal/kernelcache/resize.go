@@ -21,7 +21,7 @@ import (
 //
 // Invariant: the size is not raised while a cut is under way.
 
-// sizeKernel is the means to read and change the kernel's size of an open file.
+// sizeKernel is the means to read and change the kernel's size of an open file, and to evict its last page.
 type sizeKernel interface {
 	// stat returns the attributes that the kernel has cached, without a request.
 	stat(node uint64) (unix.Statx_t, error)
@@ -29,6 +29,8 @@ type sizeKernel interface {
 	raise(node, size uint64) error
 	// refresh makes the kernel send a GETATTR, which replies answers, and returns when the kernel has applied the reply.
 	refresh(node uint64, replies *internalReplies) error
+	// evict removes a page from the cache unless somebody has it. found says that it was there, if e asks for that.
+	evict(e pageEviction) (found bool, err error)
 }
 
 // mountedKernel is the sizeKernel of a real mount.
