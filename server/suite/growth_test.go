@@ -92,6 +92,24 @@ func growthReachesMappings(t *testing.T, _ *mounts, a, b string) {
 	}
 }
 
+// statOutlastsTheWaitForReaders: a stat that tells of a growth extends the mappings, however long the readers of the old last page are waited for.
+// That takes 2 s where the page is mapped and their threads cannot be seen.
+func statOutlastsTheWaitForReaders(t *testing.T, _ *mounts, a, b string) {
+	end := 3 * os.Getpagesize()
+	must(t, os.WriteFile(a+"/f", []byte("x"), 0o644))
+	reader := openFile(t, a+"/f", unix.O_RDONLY)
+	mapping := mapShared(t, reader, end, unix.PROT_READ)
+	_, err := mappedByte(mapping, 0)
+	must(t, err)
+	_, err = openFile(t, b+"/f", unix.O_WRONLY).WriteAt(bytes.Repeat([]byte("x"), end-1), 1)
+	must(t, err)
+	info, err := reader.Stat()
+	must(t, err)
+	if got, err := mappedByte(mapping, end-1); err != nil || got != 'x' {
+		t.Errorf("fstat shows a size of %d, and byte %d of the mapping is %d (%v)", info.Size(), end-1, got, err)
+	}
+}
+
 // tailOfALocalWriter: a file grows past the page cache, while a reader of the same mount follows it through the page cache, as tail -f does.
 func tailOfALocalWriter(t *testing.T, _ *mounts, a, _ string) {
 	line := bytes.Repeat([]byte("x"), 100)

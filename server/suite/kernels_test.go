@@ -42,6 +42,7 @@ func runKernelCases(t *testing.T, m *mounts) {
 		{"empty", appendsBesideTruncatingOpens}, {"preempt", preemptedReadersOfAGrowingFile}, {"store", writesBesideStores},
 		{"answer", storesAnswerWrites}, {"splice", preemptedSplicesOfAGrowingFile}, {"hole", writeFollowsAStoreIntoAHole},
 		{"refill", preemptedReadersOfARewrittenFile}, {"neighbour", neighboursShareEveryPage}, {"starve", starvedSplicesBesideAppends},
+		{"stat", statOutlastsTheWaitForReaders},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			roots := m.folders(t)

@@ -2,6 +2,7 @@ package kernelcache
 
 import (
 	"context"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
@@ -51,7 +52,19 @@ func (s *sizes) admitGrowth(ctx context.Context, g growth, beforeWait func()) er
 	if !reads {
 		return nil
 	}
-	if err := s.unseen.admitGrowth(ctx, g, beforeWait); err != nil {
+	var change *sizeChange
+	defer func() {
+		if change != nil {
+			s.end(g.node, change)
+		}
+	}()
+	beginWait := func() {
+		beforeWait()
+		if change == nil {
+			change = s.begin(g.node, sizeChange{admits: true})
+		}
+	}
+	if err := s.unseen.admitGrowth(ctx, g, beginWait); err != nil {
 		return err
 	}
 	if !s.seesThreads {
@@ -63,7 +76,7 @@ func (s *sizes) admitGrowth(ctx context.Context, g growth, beforeWait func()) er
 	if !mayMissReaders && (!known || f.allHarmless()) {
 		return nil
 	}
-	beforeWait()
+	beginWait()
 	have, err := s.kernelSize(g.node)
 	if err == nil && have >= g.to {
 		return nil
@@ -84,4 +97,29 @@ func (s *sizes) admitGrowth(ctx context.Context, g growth, beforeWait func()) er
 // the size from the reply all the same.
 func (s *sizes) admitOwnGrowth(request Request, g growth) {
 	_ = s.admitGrowth(s.life, g, request.YieldReader) // It fails only when the mount has ended.
+}
+
+// limitWait is context.WithTimeout for a request that is going to tell of a file's size even if the kernel has not taken it. The limit is for a server
+// that is away, and for a lock that the caller may hold. The wait for readers depends on neither, and takes longer the busier the host is. So time in
+// which any growth of the file waits for them does not count: that growth may also be the one that holds the inode's lock.
+func (t *sizeTable) limitWait(ctx context.Context, node uint64, limit time.Duration) (context.Context, context.CancelFunc) {
+	const steps = 20
+	ctx, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(limit/steps, func() {
+		defer cancel()
+		for left, tick := steps-1, time.Tick(limit/steps); left > 0; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-tick:
+			}
+			if !t.admitting(node) {
+				left--
+			}
+		}
+	})
+	return ctx, func() {
+		timer.Stop()
+		cancel()
+	}
 }

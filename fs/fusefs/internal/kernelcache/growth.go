@@ -40,7 +40,7 @@ func (p *Pages) ShowGrowth(request Request, h File, node uint64, held Holding) {
 		return
 	}
 	request.YieldReader()
-	ctx, cancel := context.WithTimeout(request, growthWait)
+	ctx, cancel := p.sizes.limitWait(request, node, growthWait)
 	defer cancel()
 	if held == HoldsPages {
 		stop := p.onDrop(node, cancel)

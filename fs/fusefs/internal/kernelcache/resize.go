@@ -60,6 +60,8 @@ type sizeTable struct {
 type sizeChange struct {
 	// raisesTo is the size of a notification, 0 for none.
 	raisesTo uint64
+	// admits says that a growth is waiting for the readers of the file's end.
+	admits bool
 	// cuts says that the kernel may have cached zeros in place of the file's bytes until the change ends.
 	cuts bool
 	// paused says that the inode's lock is held until the kernel has the size after another client's truncate.
@@ -108,6 +110,10 @@ func (t *sizeTable) any(node uint64, is func(*sizeChange) bool) bool {
 
 func (t *sizeTable) cutting(node uint64) bool {
 	return t.any(node, func(c *sizeChange) bool { return c.cuts })
+}
+
+func (t *sizeTable) admitting(node uint64) bool {
+	return t.any(node, func(c *sizeChange) bool { return c.admits })
 }
 
 func (t *sizeTable) paused(node uint64) bool {

@@ -25,6 +25,7 @@ import (
 
 const (
 	// statWait is how long a stat waits for the kernel to take the size. A write that waits for an OST can hold the inode's lock for much longer.
+	// The wait for readers does not count: see limitWait.
 	statWait = time.Second
 	// readWait is the same for a short READ, apart from the time that a truncate takes. It expires only after a truncate without a pause (truncate.go).
 	readWait = 5 * time.Second
@@ -76,7 +77,7 @@ func (s *sizes) syncAttr(request Request, h *fuse.InHeader, r resizing, byHandle
 	}
 	var ctx context.Context = request
 	if !byHandle {
-		limited, cancel := context.WithTimeout(ctx, statWait)
+		limited, cancel := s.limitWait(ctx, r.node, statWait)
 		defer cancel()
 		ctx = limited
 	}

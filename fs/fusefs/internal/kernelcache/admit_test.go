@@ -1,0 +1,60 @@
+package kernelcache
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+)
+
+// grownFile returns a kernel that has yet to learn that another client has extended its file, which is open for cached reads.
+func grownFile(t *testing.T) *fakeKernel {
+	k := newFakeKernel(t)
+	k.size.Store(100)
+	k.file.size, k.file.shared, k.file.pagedReaders = 9000, true, true
+	return k
+}
+
+func (k *fakeKernel) serveStat() {
+	h := k.send(opGetattr, k.file.id.Ino())
+	if err := k.cache.Attrs.Getattr(fakeRequest{k.t.Context()}, &h, k.attr(), false, func() error { return nil }); err != nil {
+		k.t.Error(err)
+	}
+}
+
+func TestAReplyThatTellsOfAGrowthOutlastsTheWaitForReaders(t *testing.T) {
+	for name, serve := range map[string]func(*fakeKernel){
+		"stat": (*fakeKernel).serveStat,
+		"lock": func(k *fakeKernel) {
+			k.cache.Pages.ShowGrowth(fakeRequest{k.t.Context()}, k.file, k.file.id.Ino(), HoldsNothing)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				k := grownFile(t)
+				readers := k.cache.readers.of(k.file.id.Ino())
+				if err := readers.takeTurn(t.Context()); err != nil { // as by a growth that is listing the threads
+					t.Fatal(err)
+				}
+				time.AfterFunc(time.Minute, readers.endTurn)
+				serve(k)
+				if have := k.size.Load(); have != k.file.size {
+					t.Errorf("the kernel has a size of %d at the reply, want %d", have, k.file.size)
+				}
+			})
+		})
+	}
+}
+
+func TestAStatDoesNotOutlastAWriteThatWaitsForAServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := grownFile(t)
+		k.cache.writes.begin(&fuse.WriteIn{InHeader: k.send(opWrite, k.file.id.Ino()), Size: 1}, new(WritePlan))
+		began := time.Now()
+		k.serveStat()
+		if took := time.Since(began); took != statWait {
+			t.Errorf("the stat has taken %v, want %v", took, statWait)
+		}
+	})
+}
