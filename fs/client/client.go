@@ -132,6 +132,7 @@ func newClient(o Options, mdts *lmv.Table) *Client {
 	c.heads = o.Data.AddMDT(o.MDC, o.Locks)
 	o.Data.SetIssuer(o.MDC)
 	o.Data.SetCopies(newCopies(c))
+	o.Data.SetCodes(codes{c})
 	c.atimes = newPendingAtimes()
 	c.inodes.init()
 	o.Data.SetPermits(c.inodes.permits)

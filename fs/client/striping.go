@@ -47,6 +47,7 @@ func (c *Client) striping(ctx context.Context, who *mdc.Caller, f fid.FID, dst [
 		return dst, status.NoData
 	}
 	t := l.Template()
+	t.DropCodes()
 	for i := range t.Components {
 		t.Components[i].Wanted, t.Components[i].StripeOffset = nil, layout.OffsetAny
 		t.Components[i].Mirrors = nil // The place of a copy decides on them.

@@ -12,6 +12,11 @@
 //   - component on the MDT: the first one, whose bytes the MDT keeps with the inode. It has no objects, and counts as initialised.
 //   - overstriped: a component that may have several stripes on one OST.
 //   - mirror: one copy of each stripe of a component. copy: one object of a stripe. primary: the copy that is read, and wins, while copies may differ.
+//   - code: a component's wish for erasure coding. set: up to K of its stripes, and their M parity objects. shard: one of these.
+//   - sealed: of a component that must not be written. coded: sealed, with complete parity and one copy of each stripe. To thaw a component is to
+//     give it its mirrors back, and to lift the seal.
+//
+// Invariant: a component with a code has M+1 mirrors, and never grows. Its bytes do not change while it is sealed.
 //
 // Invariant: every stripe's primary is in sync, and no two of its copies are on one OST.
 //

@@ -22,9 +22,12 @@ const Version = 1
 //	    v number of wanted OSTs, each v,
 //	    v number of stripes, each: v OST index, v group, v object id
 //
-// mirrorcodec.go has the form of a layout with mirrors.
+// mirrorcodec.go has the form of a layout with mirrors, and codecodec.go that of one with an erasure code.
 func (l *Layout) Append(b []byte) []byte {
 	if l.Mirrored() {
+		if l.HasCode() {
+			return l.appendCoded(b)
+		}
 		return l.appendMirrored(b)
 	}
 	return l.appendPrimaries(b)
@@ -86,7 +89,7 @@ func (l *Layout) Decode(b []byte) error {
 	if v != Version && v != versionCompact {
 		return status.Errorf(status.Invalid, "layout: version %d is not known", v)
 	}
-	l.Gen, l.Unsettled = uint32(d.uvarint(1<<32-1)), false
+	l.Gen, l.Unsettled, l.ColdSince = uint32(d.uvarint(1<<32-1)), false, 0
 	n := int(d.uvarint(MaxComponents))
 	comps := l.Components[:cap(l.Components)]
 	if len(comps) < n {
@@ -106,7 +109,10 @@ func (l *Layout) Decode(b []byte) error {
 		d.err = fmt.Errorf("version %d is for those that begin on the MDT", v)
 	}
 	if d.err == nil && len(d.b) == 0 && IsMirrored(b) {
-		d.mirrors(l, b)
+		d.mirrors(l, MirrorsOf(b))
+	}
+	if d.err == nil && len(d.b) == 0 && IsCoded(b) {
+		d.codes(l, b)
 	}
 	if d.err == nil && len(d.b) != 0 {
 		d.err = fmt.Errorf("%d bytes left over", len(d.b))

@@ -19,6 +19,12 @@ func (l *Layout) Stretch(e extent.Extent, room func(c *Component, more uint64) b
 		if reserve.Flags&FlagExtension == 0 || !reserve.Extent.Overlaps(e) {
 			continue
 		}
+		if !l.Components[i-1].Code.IsZero() {
+			l.Change() // Each new component needs an ID.
+			l.followCoded(i)
+			changed = true
+			continue
+		}
 		if !changed {
 			l.Change()
 			changed = true

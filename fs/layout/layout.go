@@ -90,6 +90,9 @@ type Component struct {
 	Mirrors []Mirror
 	// Copies are all objects of a component with Mirrors, in order of stripe and then of OST. A degraded stripe has fewer than there are mirrors.
 	Copies []Copy
+	// Code, unless it is zero, has the mirrors replaced by parity once the file is cold. Seal is nil while the component may be written.
+	Code Code
+	Seal *Seal
 }
 
 // Layout is a file's layout, or a folder's default one (a template). The zero Layout says nothing: the file system's
@@ -100,6 +103,8 @@ type Layout struct {
 	Components []Component
 	// Unsettled says that the copies that are in sync may differ, in bytes that no fsync has covered. Only such a file's copies are written.
 	Unsettled bool
+	// ColdSince is when a file with a code was last settled, in seconds since 1970.
+	ColdSince uint32
 }
 
 // IsZero reports whether the layout says nothing.
@@ -115,12 +120,13 @@ func Plain(count uint32, size uint64) Layout {
 
 // Clone returns a copy that shares no memory.
 func (l *Layout) Clone() Layout {
-	c := Layout{Gen: l.Gen, Components: slices.Clone(l.Components), Unsettled: l.Unsettled}
+	c := Layout{Gen: l.Gen, Components: slices.Clone(l.Components), Unsettled: l.Unsettled, ColdSince: l.ColdSince}
 	for i := range c.Components {
 		c.Components[i].Stripes = slices.Clone(c.Components[i].Stripes)
 		c.Components[i].Wanted = slices.Clone(c.Components[i].Wanted)
 		c.Components[i].Mirrors = slices.Clone(c.Components[i].Mirrors)
 		c.Components[i].Copies = slices.Clone(c.Components[i].Copies)
+		c.Components[i].Seal = c.Components[i].Seal.clone()
 	}
 	return c
 }
@@ -147,6 +153,9 @@ func (l *Layout) Check() error {
 			return err
 		}
 		if err := c.checkMirrors(); err != nil {
+			return err
+		}
+		if err := c.checkCode(); err != nil {
 			return err
 		}
 		if c.Flags&FlagExtension != 0 {

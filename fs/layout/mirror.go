@@ -82,6 +82,7 @@ func (l *Layout) HasCopies() bool {
 }
 
 // Objects iterates over all of the component's objects, in whatever state. Those of a component without mirrors count as mirror 1.
+// Those of its seal come last. They include parity, which holds no bytes of the file: see IsParity.
 func (c *Component) Objects(yield func(Copy) bool) {
 	for _, o := range c.Copies {
 		if !yield(o) {
@@ -90,6 +91,11 @@ func (c *Component) Objects(yield func(Copy) bool) {
 	}
 	for i := 0; len(c.Copies) == 0 && i < len(c.Stripes); i++ {
 		if !yield(Copy{Stripe: c.Stripes[i], Index: StripeIndex(i), Mirror: 1}) {
+			return
+		}
+	}
+	for i := 0; c.Seal != nil && i < len(c.Seal.Objects); i++ {
+		if !yield(c.Seal.Objects[i]) {
 			return
 		}
 	}
@@ -107,21 +113,28 @@ func (l *Layout) Objects(yield func(Copy) bool) {
 }
 
 // CopiesOf returns the part of c.Copies that belongs to a stripe.
-func (c *Component) CopiesOf(s StripeIndex) []Copy {
-	from, _ := slices.BinarySearchFunc(c.Copies, s, func(o Copy, s StripeIndex) int { return int(o.Index) - int(s) })
+func (c *Component) CopiesOf(s StripeIndex) []Copy { return copiesAt(c.Copies, s) }
+
+func copiesAt(sorted []Copy, s StripeIndex) []Copy {
+	from, _ := slices.BinarySearchFunc(sorted, s, func(o Copy, s StripeIndex) int { return int(o.Index) - int(s) })
 	to := from
-	for to < len(c.Copies) && c.Copies[to].Index == s {
+	for to < len(sorted) && sorted[to].Index == s {
 		to++
 	}
-	return c.Copies[from:to:to]
+	return sorted[from:to:to]
 }
 
-// FindCopy returns an object's entry among the Copies of a component, or nil twice.
+// FindCopy returns an object's entry among the Copies of a component or the Objects of its seal, or nil twice.
 func (l *Layout) FindCopy(object Stripe) (*Component, *Copy) {
 	for i := range l.Components {
 		c := &l.Components[i]
 		if k := slices.IndexFunc(c.Copies, func(o Copy) bool { return o.Stripe == object }); k >= 0 {
 			return c, &c.Copies[k]
+		}
+		for k := 0; c.Seal != nil && k < len(c.Seal.Objects); k++ {
+			if o := &c.Seal.Objects[k]; o.Stripe == object {
+				return c, o
+			}
 		}
 	}
 	return nil, nil
@@ -137,6 +150,9 @@ func (c *Component) Covers(s StripeIndex, object Stripe, gen uint32) bool {
 // the layout has changed. An InSync copy stays if no other one Covers it, or if the file is settled and so has no writes to miss.
 func (l *Layout) Fail(object Stripe, gen uint32) bool {
 	c, o := l.FindCopy(object)
+	if o != nil && c.Seal != nil && !slices.Contains(c.Copies, *o) { // No client writes the objects of a seal.
+		return false
+	}
 	if o == nil || o.State == Failed || o.State == Stale || o.State == InSync && (!l.Unsettled || !c.Covers(o.Index, object, gen)) {
 		return false
 	}
@@ -149,6 +165,9 @@ func (l *Layout) Fail(object Stripe, gen uint32) bool {
 // Arrange restores the invariants after a change of c.Copies: it sorts them, and replaces each primary that is gone or not in sync.
 func (c *Component) Arrange() {
 	slices.SortFunc(c.Copies, compareCopies)
+	if c.Seal != nil {
+		slices.SortFunc(c.Seal.Objects, compareCopies)
+	}
 	for s := range c.Stripes {
 		copies := c.CopiesOf(StripeIndex(s))
 		if k := slices.IndexFunc(copies, func(o Copy) bool { return o.State == InSync }); k >= 0 && !inSync(copies, c.Stripes[s]) {
@@ -194,10 +213,16 @@ func (l *Layout) Simplify() {
 	l.Unsettled = l.Unsettled && l.HasCopies()
 }
 
-// Degraded reports whether a stripe has fewer copies in sync than its component has mirrors.
+// Degraded reports whether a stripe has fewer copies in sync than its component has mirrors, or a coded component has lost an object.
 func (l *Layout) Degraded() bool {
 	for i := range l.Components {
 		c := &l.Components[i]
+		if c.Coded() {
+			if c.lacksShard() {
+				return true
+			}
+			continue
+		}
 		for s := range c.Stripes {
 			missing := len(c.Mirrors)
 			for _, o := range c.CopiesOf(StripeIndex(s)) {

@@ -21,14 +21,18 @@ const (
 )
 
 // IsMirrored is Mirrored of the layout that Append has encoded as b.
-func IsMirrored(b []byte) bool { return len(b) >= mirroredHeader && b[0] == versionMirrored }
+func IsMirrored(b []byte) bool {
+	b = MirrorsOf(b)
+	return len(b) >= mirroredHeader && b[0] == versionMirrored
+}
 
 // IsUnsettled is Unsettled of the layout that Append has encoded as b.
-func IsUnsettled(b []byte) bool { return IsMirrored(b) && b[1] != 0 }
+func IsUnsettled(b []byte) bool { return IsMirrored(b) && MirrorsOf(b)[1] != 0 }
 
 // PrimariesOf returns the part of an encoded layout that a client without wire.FeatureMirror can decode. It is good for glimpses alone.
 func PrimariesOf(b []byte) []byte {
 	if IsMirrored(b) {
+		b = MirrorsOf(b)
 		if n := uint64(binary.LittleEndian.Uint32(b[2:])); n <= uint64(len(b)-mirroredHeader) {
 			return b[mirroredHeader:][:n]
 		}
@@ -49,10 +53,15 @@ func (l *Layout) appendMirrored(b []byte) []byte {
 		for _, m := range c.Mirrors {
 			b = append(appendUvarints(b, uint64(m.ID), uint64(m.Flags), uint64(len(m.Pool))), m.Pool...)
 		}
-		b = appendUvarints(b, uint64(len(c.Copies)))
-		for _, o := range c.Copies {
-			b = appendUvarints(b, uint64(o.Index), uint64(o.Mirror), uint64(o.State), uint64(o.Since), uint64(o.OST), uint64(o.Object.Group), o.Object.ID)
-		}
+		b = appendCopies(b, c.Copies)
+	}
+	return b
+}
+
+func appendCopies(b []byte, copies []Copy) []byte {
+	b = appendUvarints(b, uint64(len(copies)))
+	for _, o := range copies {
+		b = appendUvarints(b, uint64(o.Index), uint64(o.Mirror), uint64(o.State), uint64(o.Since), uint64(o.OST), uint64(o.Object.Group), o.Object.ID)
 	}
 	return b
 }
@@ -74,14 +83,20 @@ func (d *decoder) mirrors(l *Layout, whole []byte) {
 			m.Pool = string(d.take(int(d.uvarint(MaxPoolName))))
 			c.Mirrors = append(c.Mirrors, m)
 		}
-		for n := d.uvarint(MaxStripes * MaxCopies); n > 0 && d.err == nil; n-- {
-			o := Copy{Index: StripeIndex(d.uvarint(MaxStripes)), Mirror: uint16(d.uvarint(math.MaxUint16)), State: CopyState(d.uvarint(uint64(Syncing)))}
-			o.Since, o.OST = uint32(d.uvarint(math.MaxUint32)), OSTIndex(d.uvarint(math.MaxUint32))
-			o.Object.Group, o.Object.ID = uint32(d.uvarint(math.MaxUint32)), d.uvarint(math.MaxUint64)
-			c.Copies = append(c.Copies, o)
-		}
+		c.Copies = d.copies(c.Copies, MaxStripes)
 	}
 	if d.err == nil && (whole[1] > 1 || !l.Mirrored()) {
 		d.err = errors.New("version 3 without mirrors, or with flags that are not known")
 	}
+}
+
+// copies appends what appendCopies has written to list.
+func (d *decoder) copies(list []Copy, maxIndex uint64) []Copy {
+	for n := d.uvarint(MaxStripes * MaxCopies); n > 0 && d.err == nil; n-- {
+		o := Copy{Index: StripeIndex(d.uvarint(maxIndex)), Mirror: uint16(d.uvarint(math.MaxUint16)), State: CopyState(d.uvarint(uint64(Syncing)))}
+		o.Since, o.OST = uint32(d.uvarint(math.MaxUint32)), OSTIndex(d.uvarint(math.MaxUint32))
+		o.Object.Group, o.Object.ID = uint32(d.uvarint(math.MaxUint32)), d.uvarint(math.MaxUint64)
+		list = append(list, o)
+	}
+	return list
 }

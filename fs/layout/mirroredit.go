@@ -38,6 +38,10 @@ func (l *Layout) SetMirrors(wish *Layout) error {
 		if len(mirrors) == 0 {
 			continue
 		}
+		if !c.Code.IsZero() && !slices.EqualFunc(c.Mirrors, mirrors, func(a, b Mirror) bool { return a.ID == b.ID }) {
+			return status.Errorf(status.Invalid,
+				"layout: the erasure code %v of component %d decides on its mirrors: use lfs migrate to give the file another layout", c.Code, c.ID)
+		}
 		c.Expand()
 		if len(c.Mirrors) == 1 && len(mirrors) == 1 { // Simplify forgets the ID of the last mirror.
 			mirrors[0].ID = c.Mirrors[0].ID

@@ -6,13 +6,13 @@ import "github.com/strakefs/strake/fs/extent"
 // It shares no memory with l.
 func (l *Layout) Template() Layout {
 	t := l.Clone()
-	t.Gen, t.Unsettled = 0, false
+	t.Gen, t.Unsettled, t.ColdSince = 0, false, 0
 	for i := range t.Components {
 		c := &t.Components[i]
 		c.ID = uint32(i + 1)
 		c.Flags &^= FlagInit
 		if len(c.Stripes) > 0 {
-			c.Stripes, c.Copies, c.StripeOffset = nil, nil, OffsetAny
+			c.Release()
 		}
 	}
 	return t

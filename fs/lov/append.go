@@ -79,7 +79,7 @@ func (w *writing) appendUnder(ctx context.Context, p *pins, need *extent.Extent)
 		return 0, f.fail(status.FileTooBig)
 	}
 	whole := extent.Extent{Start: w.off, End: w.off + w.n}
-	if f.follow.from != nil && w.v.layout.Missing(whole) != 0 {
+	if f.follow.from != nil && w.v.unwritable(whole) {
 		*need = whole
 		return 0, nil
 	}

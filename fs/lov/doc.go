@@ -16,6 +16,7 @@
 //   - prefix: the object that holds a file's first bytes apart from the stripes, which is the DoM component. prefix.go has the rules of order
 //     between the two.
 //   - mirror: the object of a stripe that has copies (mirror.go). A copy is excused when the MDT has recorded that it misses writes (failover.go).
+//   - coded: the object of a stripe that parity protects (coded.go, decode.go). A call has it thawed before it changes bytes there (thaw.go).
 //   - settled: of a mirrored file whose copies in sync are known to be equal. The MDT marks a file unsettled before its copies are written.
 //   - pins: the locks that a call holds on the objects it touches, each a span. Truth: the size kept here is the file's.
 //
@@ -34,6 +35,7 @@
 // Invariant: the lock on a layout goes back, and this client changes it, only when no call relies on the view and the kernel has no page of a
 // hole. A call begins to rely on it before it has any lock pinned, and asks the MDT for nothing afterwards but FAIL_COPY.
 // Invariant: a store into a mapping is written only if its page had an object when it was read, and so lay under an extent lock (loose.go).
+// Invariant: no call changes a sealed component. Decoded bytes count only if the layout's lock has lasted until all shards were read.
 // Invariant: a change of a mirrored stripe begins with all copies locked that are not stale, and succeeds only if it reaches each that is not excused.
 //
 // Invariant: a call pins its locks in ascending order of the objects (component, stripe, OST), the prefix's last, and keeps all until it ends, so that

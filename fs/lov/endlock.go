@@ -50,7 +50,7 @@ func (p *pins) lockEnd(ctx context.Context, room uint64) (need extent.Extent, er
 	}
 	defer f.gate.leave()
 	end, err := p.end(ctx)
-	if behind := (extent.Extent{Start: end, End: end + room}); err == nil && f.follow.from != nil && v.layout.Missing(behind) != 0 {
+	if behind := (extent.Extent{Start: end, End: end + room}); err == nil && f.follow.from != nil && v.unwritable(behind) {
 		need = behind
 	}
 	return need, err

@@ -245,12 +245,7 @@ func (f *File) sumUsage() osc.Usage {
 	sum := osc.Usage{Sure: true}
 	v := f.view.Load()
 	for i := range v.stripes {
-		o := v.stripes[i].reader(0)
-		if o == nil {
-			sum.Sure = false
-			continue
-		}
-		u := o.Usage()
+		u := v.stripes[i].usage()
 		sum.Blocks, sum.Unsent, sum.At = sum.Blocks+u.Blocks, sum.Unsent+u.Unsent, sum.At+u.At
 		sum.Sure, sum.Changed, sum.Guessed = sum.Sure && u.Sure, sum.Changed || u.Changed, sum.Guessed || u.Guessed
 	}

@@ -107,8 +107,8 @@ func (h Held) Glimpse(ctx context.Context) (Sizes, error) {
 	return h.v.glimpseNow(ctx)
 }
 
-// use begins a call on the file's bytes, with the layout as it is: done ends it. Those of need have their objects, as far as the layout
-// reaches. held is what the kernel keeps locked meanwhile, empty for nothing.
+// use begins a call on the file's bytes, with the layout as it is: done ends it. Those of need have their objects and may be
+// written, as far as the layout reaches. held is what the kernel keeps locked meanwhile, empty for nothing.
 func (f *File) use(ctx context.Context, need, held extent.Extent) (*view, error) {
 	if err := f.awaitPostponed(ctx, extent.Extent{End: extent.EOF}, held); err != nil {
 		return nil, err
@@ -130,7 +130,7 @@ func (f *File) hold(ctx context.Context, need, held extent.Extent) (*view, error
 	if v.whole || f.follow.from == nil {
 		return v, nil
 	}
-	v, err := f.rely(ctx, need, held)
+	v, err := f.relyUnsealed(ctx, need, held)
 	if err != nil {
 		return nil, f.fail(err)
 	}

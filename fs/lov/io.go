@@ -108,7 +108,7 @@ func (f *File) SettleBlocks(ctx context.Context) error {
 		return nil
 	}
 	for v, i := f.view.Load(), 0; i < len(v.stripes); i++ {
-		if o := v.stripes[i].reader(0); o != nil && !o.Usage().Sure {
+		if v.stripes[i].reader(0) != nil && !v.stripes[i].usage().Sure {
 			if _, err := v.stripes[i].glimpseStripe(unyielding{ctx}); err != nil {
 				return err
 			}

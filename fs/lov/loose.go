@@ -10,7 +10,8 @@ import (
 	"github.com/strakefs/strake/fs/status"
 )
 
-// This file keeps track of loose pages: those of the kernel that lie on no object, and so under no extent lock.
+// This file keeps track of loose pages: those of the kernel that lie on no object, and so under no extent lock. Pages of a
+// coded stripe are loose too if they were read without a lock on it.
 //
 // Nothing would order a store into a loose page with another client's write, and the kernel does not report stores. So a
 // page that can be stored into gets its objects before it is read. If that fails, the page is read as zeros all the same,
@@ -55,6 +56,12 @@ func (f *File) hole(v *view, e extent.Extent) {
 	if v.whole || f.follow.from == nil || v.layout.Missing(e) == 0 {
 		return
 	}
+	f.noteLoose(e)
+}
+
+// noteLoose notes that the kernel may keep pages of e without an extent lock.
+// Precondition: the caller relies on a view.
+func (f *File) noteLoose(e extent.Extent) {
 	l := &f.follow
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -96,7 +103,7 @@ func (f *File) dropLocked(ctx context.Context, only bool) error {
 	if only {
 		list = list[:0]
 		for v, i := f.view.Load(), 0; i < len(v.layout.Components); i++ {
-			if c := &v.layout.Components[i]; len(c.Stripes) == 0 && c.Pattern != layout.OnMDT && c.Extent.Overlaps(e) {
+			if c := &v.layout.Components[i]; (c.Coded() || len(c.Stripes) == 0 && c.Pattern != layout.OnMDT) && c.Extent.Overlaps(e) {
 				list = append(list, c.Extent.Intersect(e))
 			}
 		}

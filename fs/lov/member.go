@@ -27,6 +27,8 @@ type member struct {
 
 	// mirror is its stripe in the newest view; nil if that is not mirrored.
 	mirror atomic.Pointer[mirror]
+	// isShard says that it has been an object of a coded component, so that its file can do without it.
+	isShard atomic.Bool
 	// lost says that accepted data has not reached it, and the MDT has yet to decide on that.
 	lost atomic.Bool
 	// changes counts the calls that are changing it. gen is the layout generation of the oldest of these, and of its dirty or lost data.

@@ -10,8 +10,8 @@ import (
 	"github.com/strakefs/strake/fs/osc"
 )
 
-// object holds some of a file's bytes: one stripe on an OST (stripeObject) or on several (mirror), or the DoM component on the
-// MDT (domObject). Offsets are the object's own. A method that takes a span works on sp.e under the lock in sp.pin.
+// object holds some of a file's bytes: one stripe on an OST (stripeObject) or on several (mirror, coded), or the DoM
+// component on the MDT (domObject). Offsets are the object's own. A method that takes a span works on sp.e under the lock in sp.pin.
 //
 // Pointers that pass through an interface escape to the heap. So spans come from the pooled pins, and a writing is passed by value.
 type object interface {
@@ -48,8 +48,10 @@ type object interface {
 // striped is what the object of a stripe has besides, because its bytes lie on OSTs. It hides how many copies there are,
 // and which of them are in use.
 type striped interface {
-	// reader is the OST object that a read at off would go to, nil if there is none. It serves read-ahead and knows the usage.
+	// reader is the OST object that a read at off would go to, nil if there is none. It serves read-ahead.
 	reader(off uint64) *osc.Object
+	// usage is what is known of the stripe's blocks.
+	usage() osc.Usage
 	// reachable reports whether an OST answers that can be read.
 	reachable() bool
 	// failed is the set of the object's copies that are on a call's list of failures.

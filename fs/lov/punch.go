@@ -27,7 +27,7 @@ func (f *File) Truncate(ctx context.Context, size uint64, mtime attr.Time) error
 	if size > attr.SizeMax {
 		return f.fail(status.FileTooBig)
 	}
-	v, err := f.use(ctx, lastByte(size), extent.Extent{})
+	v, err := f.useForTruncate(ctx, size)
 	if err != nil {
 		return err
 	}
@@ -250,11 +250,7 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n uint64, mtime 
 		return f.fail(status.FileTooBig)
 	}
 	e := extent.Extent{Start: off, End: off + n}
-	need := e
-	if mode&PunchHole != 0 {
-		need = extent.Extent{} // There is nothing to punch where no objects are.
-	}
-	v, err := f.use(ctx, need, extent.Extent{})
+	v, err := f.useForFallocate(ctx, mode, e)
 	if err != nil {
 		return err
 	}

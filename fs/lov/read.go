@@ -90,7 +90,7 @@ func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How, avoid
 		n, err = v.readMany(ctx, b, off, h, avoid)
 	}
 	// The drop of the loose pages for a first mappable open may have gone around those of this call.
-	if !mappable && f.mappable.Load() && f.follow.from != nil && v.layout.Missing(pages) != 0 {
+	if !mappable && f.mappable.Load() && f.follow.from != nil && v.unwritable(pages) {
 		return v, 0, errLeft
 	}
 	if n > 0 && !h.Direct && !h.Uncached {

@@ -43,6 +43,7 @@ type Set struct {
 	watches  sync.Pool     // of *Watch
 	copyPins sync.Pool     // of *copyPins
 	copies   Copies        // nil: no file is mirrored
+	codes    Codes         // nil: no file has an erasure code
 	spread   uint16        // random, so that clients begin their reads on different copies
 	limits   atomic.Pointer[ReadAhead]
 	ahead    readAheadStats

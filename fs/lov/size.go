@@ -29,6 +29,9 @@ func (v *view) within(ctx context.Context, off, n uint64, last *span) (uint64, e
 		if last != nil {
 			_, at := last.c.Locate(off + n - 1)
 			have, exact, known := last.pin.Size()
+			if last.c.Coded() {
+				have, exact, known = last.c.LengthAt(last.s), true, true
+			}
 			switch {
 			case known && at < have:
 				return n, nil

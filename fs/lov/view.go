@@ -22,6 +22,8 @@ type view struct {
 	// volatile says that its objects are right only while the layout's lock is held, since the MDT replaces the copies of
 	// a mirrored stripe by itself. Such a view is never whole.
 	volatile bool
+	// hasSeal says that a component must not be written.
+	hasSeal bool
 	// members are those of all stripes.
 	members []*member
 	// objects are in the order of locking: the stripes of all components, then the prefix. stripes is the first part.
@@ -68,6 +70,9 @@ func (s *Set) checkKinds(id fid.FID, l *layout.Layout) error {
 	if l.Mirrored() && s.copies == nil {
 		return status.Errorf(status.Invalid, "lov: %v is mirrored, and the set has no MDT", id)
 	}
+	if l.HasCode() && s.codes == nil {
+		return status.Errorf(status.Invalid, "lov: %v has an erasure code, and the set has no MDT", id)
+	}
 	return nil
 }
 
@@ -95,11 +100,14 @@ func (f *File) viewLocked(l *layout.Layout) *view {
 	v.objects, v.members = slices.Grow(v.objects, stripes+1), slices.Grow(v.members, stripes+copies)
 	v.volatile = copies > 0
 	if v.volatile {
+		v.hasSeal = l.HasSeal()
 		f.locked.Store(true)
 	}
 	known := old.byObject()
 	for i := range l.Components {
-		if c := &l.Components[i]; len(c.Stripes) > 0 {
+		if c := &l.Components[i]; c.Coded() {
+			v.addCoded(c, known)
+		} else if len(c.Stripes) > 0 {
 			v.addStripes(c, known)
 		}
 	}
@@ -152,16 +160,8 @@ func (v *view) addStripes(c *layout.Component, known map[layout.Stripe]*member) 
 	kept := keeping(v.layout, c)
 	for k, primary := range c.Stripes {
 		sl := slot{c: c, s: layout.StripeIndex(k), tag: len(v.objects)}
-		add := func(at layout.Stripe) *member {
-			m := known[at]
-			if m == nil {
-				m = &member{f: v.f, c: kept, s: sl.s, at: at}
-			}
-			v.members = append(v.members, m)
-			return m
-		}
 		if len(c.Copies) == 0 {
-			only := stripeObject{add(primary)}
+			only := stripeObject{v.addMember(kept, sl.s, primary, known)}
 			only.belongTo(nil)
 			sl.object = only
 			sl.striped = only
@@ -170,7 +170,7 @@ func (v *view) addStripes(c *layout.Component, known map[layout.Stripe]*member) 
 			copies := &mirror{v: v}
 			for _, o := range c.CopiesOf(sl.s) {
 				if o.State != layout.Stale {
-					copies.add(add(o.Stripe), c, o)
+					copies.add(v.addMember(kept, sl.s, o.Stripe, known), c, o)
 				}
 			}
 			for _, m := range copies.members { // Last, since a member's OSC may read its mirror from now on.
@@ -181,6 +181,16 @@ func (v *view) addStripes(c *layout.Component, known map[layout.Stripe]*member) 
 		}
 		v.objects = append(v.objects, sl)
 	}
+}
+
+// addMember adds the member of an object, which is a new one unless it is known.
+func (v *view) addMember(c *layout.Component, s layout.StripeIndex, at layout.Stripe, known map[layout.Stripe]*member) *member {
+	m := known[at]
+	if m == nil {
+		m = &member{f: v.f, c: c, s: s, at: at}
+	}
+	v.members = append(v.members, m)
+	return m
 }
 
 // findLocked makes the objects whose OST is known, and returns how many stripes of one copy are left without.
@@ -194,7 +204,7 @@ func (v *view) findLocked() (needed int) {
 		c := f.set.Get(m.at.OST)
 		if c == nil {
 			missing++
-			if !m.isCopy() {
+			if !m.isCopy() && !m.isShard.Load() {
 				needed++
 			}
 			continue

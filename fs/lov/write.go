@@ -334,7 +334,7 @@ func (f *File) mapped(ctx context.Context, w *writing) (int, error) {
 		for len(b) > 0 {
 			at := w.off + uint64(done)
 			w.v = f.view.Load()
-			if first := (extent.Extent{Start: at, End: at + 1}); f.follow.from != nil && w.v.layout.Missing(first) != 0 {
+			if first := (extent.Extent{Start: at, End: at + 1}); f.follow.from != nil && w.v.unwritable(first) {
 				if err := f.instantiateForStore(ctx, first); err != nil {
 					return done, err
 				}

@@ -35,6 +35,8 @@ type Status struct {
 	RepairedBlocks map[string]uint64 `json:"repaired_blocks,omitempty"`
 	// UnsettledFiles are being written, or their copies have not been found equal since.
 	UnsettledFiles uint64 `json:"unsettled_files"`
+	// Coding is about the files with an erasure code. In the counts above, a coded component has one copy more than it can lose objects.
+	Coding Coding `json:"erasure_coding,omitzero"`
 	// Progress is that of the rebuild.
 	Progress
 	Away  []AwayOST `json:"away"`
@@ -67,7 +69,7 @@ type Move struct {
 
 // Mirrored reports whether anybody has asked for copies.
 func (s *Status) Mirrored() bool {
-	return s.DefaultCopies > 1 || s.DegradedFiles+s.FilesByCopies[2]+s.FilesByCopies[3] > 0
+	return s.DefaultCopies > 1 || s.Coding.Default != "" || s.DegradedFiles+s.FilesByCopies[2]+s.FilesByCopies[3] > 0
 }
 
 // Share is how much of the work is done, from 0 to 1.

@@ -1,6 +1,7 @@
 package redundancy
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net"
@@ -36,7 +37,7 @@ func Tolerate(s *Status, group *membership.Status, ostHosts int) Tolerance {
 		return t
 	}
 	// While no file has objects, the answer is about the first one that will.
-	next := min(s.DefaultCopies, s.FailureDomains)
+	next := min(cmp.Or(s.Coding.DefaultMirrors, s.DefaultCopies), s.FailureDomains)
 	t.Data = Margin{spare(s.FilesByCopies, next), spare(s.FilesByHosts, min(next, ostHosts))}
 	t.Margin = Margin{min(t.Metadata.Disks, t.Data.Disks), min(t.Metadata.Servers, t.Data.Servers)}
 	loss := "loss"

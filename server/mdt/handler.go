@@ -176,7 +176,9 @@ type Handler struct {
 	inspector target.Inspector
 	// contextOf is (*rpc.Call).Context; calls made without a connection, in benchmarks, have none.
 	contextOf func(*rpc.Call) context.Context
-	rootDef   atomic.Pointer[[]byte] // the root folder's default layout, nil without
+	// defaultCode is nil for none.
+	defaultCode atomic.Pointer[codedDefault]
+	rootDef     atomic.Pointer[[]byte] // the root folder's default layout, nil without
 
 	seqMu    sync.Mutex
 	nextSeq  fid.Seq                // guarded by seqMu
@@ -347,7 +349,7 @@ func (h *Handler) registerStats() {
 
 func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.RootSeq, r.RootOid = uint64(rootFID.Seq), rootFID.OID
-	r.Features |= uint64(wire.FeatureSharing | wire.FeatureMirror | wire.FeatureWriteBack | wire.FeatureTruncateNotice)
+	r.Features |= uint64(wire.FeatureSharing | wire.FeatureMirror | wire.FeatureWriteBack | wire.FeatureTruncateNotice | wire.FeatureErasure)
 	if _, ok := h.o.Objects.(spaceReporter); ok {
 		r.Features |= uint64(wire.FeatureOSTSpace)
 	}

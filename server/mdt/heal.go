@@ -16,7 +16,7 @@ func (h *Handler) startHealing() {
 	h.healing = heal.New(heal.Options{
 		Ops: h.ops, Periods: h.periods, Objects: h.o.Objects, Limits: h.o.Limits, HasLimit: h.hasLimit,
 		HasWriter: h.opens.hasWriter, TaintWriters: h.opens.taint,
-		OldClients: h.usedByOldClient, Reattached: h.suspects.reattached, Format: h.format,
+		OldClients: h.usedByOldClient, OldWriters: h.hasOldWriters, Reattached: h.suspects.reattached, Format: h.format,
 	})
 }
 

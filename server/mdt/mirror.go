@@ -100,17 +100,13 @@ func (q *request) mirror() error {
 	if err := q.op.Txn.Get(f, &q.child); err != nil {
 		return err
 	}
-	reads := m.Verb == wirepb.MirrorRequest_VERIFY || m.Verb == wirepb.MirrorRequest_READ
-	if !reads && q.child.IsFile() && (q.x.ReadOnly || q.guard.frozen()) {
-		return status.ReadOnly
-	}
-	if err := heal.MayManage(&q.cred, &q.child, m.Verb); err != nil {
+	if err := q.mayMirror(m.Verb); err != nil {
 		return err
 	}
 	switch serve := g.Hooks().Mirror; {
 	case m.Verb == wirepb.MirrorRequest_SET, m.Verb == wirepb.MirrorRequest_SPLIT:
 		err = q.changeMirrors(m)
-	case m.Verb < 0, m.Verb > wirepb.MirrorRequest_READ, len(m.Cursor) > cursorMax:
+	case m.Verb < 0, m.Verb > wirepb.MirrorRequest_CUT, len(m.Cursor) > cursorMax:
 		err = status.Errorf(status.Invalid, "mdt: MIRROR with verb %d and a cursor of %d bytes", m.Verb, len(m.Cursor))
 	case serve == nil:
 		err = status.Errorf(status.Again, "mdt: the mover of %s has not started yet: try again", q.h.o.Name)
@@ -118,6 +114,18 @@ func (q *request) mirror() error {
 		q.c.Reply, err = serve(q.ctx(), f, m)
 	}
 	return staleIfGone(err)
+}
+
+// mayMirror checks that the caller may apply a verb to q.child.
+func (q *request) mayMirror(verb wirepb.MirrorRequest_Verb) error {
+	if verb == wirepb.MirrorRequest_THAW || verb == wirepb.MirrorRequest_CUT {
+		return q.mayThaw(verb)
+	}
+	reads := verb == wirepb.MirrorRequest_VERIFY || verb == wirepb.MirrorRequest_READ
+	if !reads && q.child.IsFile() && (q.x.ReadOnly || q.guard.frozen()) {
+		return status.ReadOnly
+	}
+	return heal.MayManage(&q.cred, &q.child, verb)
 }
 
 // changeMirrors serves SET and SPLIT of q.child.

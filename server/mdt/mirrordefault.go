@@ -13,6 +13,7 @@ func (h *Handler) registerMirrors() {
 	h.registry.WatchedNumber("lod."+stats.Element(h.o.Name)+"-mdtlov.default_copies",
 		"Copies that a new file gets unless its layout or a directory's default says how many.",
 		&h.copies, stats.Range{Min: 1, Max: layout.MaxMirrors}, h.delegations.termsChanged)
+	h.registerErasure()
 	h.oldClients = stats.NewRefusals(h.o.Stats, h.log, "mdt."+h.o.Name+".refused_old_clients",
 		"Requests refused because the client is too old for mirrored files.")
 }

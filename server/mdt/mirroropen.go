@@ -19,6 +19,9 @@ func layoutFor(x *target.Export, encoded []byte) []byte {
 	if layout.IsMirrored(encoded) && !x.Features().Has(wire.FeatureMirror) {
 		return layout.PrimariesOf(encoded)
 	}
+	if !x.Features().Has(wire.FeatureErasure) {
+		return layout.MirrorsOf(encoded)
+	}
 	return encoded
 }
 
@@ -39,6 +42,11 @@ func (q *request) readyCopies(writes bool) (retry bool, err error) {
 	n, l := &q.child, &q.layouts.tmpl
 	if !layout.IsMirrored(n.Layout) || q.replay.on {
 		return false, nil
+	}
+	if writes {
+		if err := q.layouts.refuseSealed(n); err != nil {
+			return false, err
+		}
 	}
 	g := q.h.healing
 	if elect := g.Hooks().Elect; elect != nil && q.c.Header.Op != wire.OpReopen && g.AwaitsElection(&q.op.Txn, n) {
@@ -105,7 +113,7 @@ func (p *layoutPlan) beforeEdit(n *record.Inode) error {
 
 // beforeSwap is beforeEdit for two files that exchange their layouts.
 func (p *layoutPlan) beforeSwap(a, b *record.Inode) error {
-	if err := cmp.Or(p.beforeEdit(a), p.beforeEdit(b)); err != nil {
+	if err := cmp.Or(p.beforeEdit(a), p.beforeEdit(b), p.mayGetSeals(a.FID, b), p.mayGetSeals(b.FID, a)); err != nil {
 		return err
 	}
 	return cmp.Or(p.mayGetMirrors(a.FID, layout.IsMirrored(b.Layout)), p.mayGetMirrors(b.FID, layout.IsMirrored(a.Layout)))

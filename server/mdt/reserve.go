@@ -105,6 +105,9 @@ func (p *layoutPlan) defaultOf(folder *record.Inode) []byte {
 	if b := p.h.rootDef.Load(); b != nil {
 		return *b
 	}
+	if d := p.h.defaultCode.Load(); d != nil && p.h.mayStoreCodes() {
+		return d.template
+	}
 	if len(p.h.o.FormerLayout) > 0 && !p.x.Features().Has(wire.FeatureWideDefault) {
 		return p.h.o.FormerLayout
 	}
@@ -119,6 +122,9 @@ func (p *layoutPlan) checkWish() error {
 	}
 	if p.wish.OnMDT() > 0 && !p.x.Features().Has(wire.FeatureData) {
 		return errOldClient
+	}
+	if p.wish.HasCode() && !p.h.mayStoreCodes() {
+		return errOldReplica
 	}
 	return p.h.o.Objects.CheckPools(&p.wish)
 }
@@ -195,6 +201,9 @@ func (p *layoutPlan) reserveMissing(places layout.Places, f fid.FID) (*osp.Alloc
 func (p *layoutPlan) reserveAsWished(places layout.Places, f fid.FID, isNew bool) (*osp.Allocation, error) {
 	ctx, pool := p.h.contextOf(p.c), p.h.o.Objects
 	if trier, ok := pool.(osp.Trier); ok && p.x.Features().Has(wire.FeatureAwaitOST) {
+		if err := p.awaitCoding(places, f); err != nil {
+			return nil, err
+		}
 		return trier.TryInstantiate(ctx, &p.wish, places, f)
 	}
 	if isNew {

@@ -73,6 +73,7 @@ func (a *Allocation) Stripes() []layout.Stripe { return a.stripes }
 // slices. It adds the last used ids to tx, with memory of e. After it Release keeps the objects used.
 func (a *Allocation) Fill(l *layout.Layout, tx *store.Tx, e *env.Env) {
 	l.Gen, l.Unsettled = a.tmpl.Gen, a.tmpl.Unsettled || len(a.copies) > 0
+	l.ColdSince = a.tmpl.ColdSince
 	comps := l.Components[:cap(l.Components)]
 	for len(comps) < max(len(a.tmpl.Components), 1) {
 		comps = append(comps, layout.Component{})

@@ -108,6 +108,9 @@ func (s *Set) Away(ost layout.OSTIndex) bool {
 // Fetches reports whether the OST had wire.FeatureFetch at the last connect.
 func (o *OSP) Fetches() bool { return o.fetches.Load() }
 
+// Combines reports whether the OST had wire.FeatureErasure at the last connect.
+func (o *OSP) Combines() bool { return o.combines.Load() }
+
 // KeepsHistory reports whether the OST had wire.FeatureSnapshots at the last connect.
 func (o *OSP) KeepsHistory() bool { return o.history.Load() }
 

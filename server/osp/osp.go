@@ -42,6 +42,7 @@ type OSP struct {
 	quotaSerial atomic.Uint64 // as the OST told it at the last connect
 	location    atomic.Pointer[Location]
 	mirrors     atomic.Bool         // it has wire.FeatureMirror
+	combines    atomic.Bool         // it has wire.FeatureErasure
 	fetches     atomic.Bool         // it has wire.FeatureFetch
 	history     atomic.Bool         // it has wire.FeatureSnapshots
 	entered     time.Time           // when the set has heard of it
@@ -149,6 +150,7 @@ func (o *OSP) connected(r *wirepb.ConnectReply) {
 		o.instance, o.instanceSince = r.GetInstance(), time.Now()
 	}
 	o.mu.Unlock()
+	o.combines.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureErasure))
 	o.mirrors.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureMirror))
 	o.fetches.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureFetch))
 	o.history.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureSnapshots))

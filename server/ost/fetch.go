@@ -19,7 +19,7 @@ import (
 // only of a hold that has ended.
 const fetchTime = 6 * time.Second
 
-// fetch is one FETCH being served.
+// fetch is one FETCH or COMBINE being served.
 type fetch struct {
 	ost     *OST
 	mdt     *target.Export
@@ -37,40 +37,57 @@ func (f fetch) serve(e *env.Env, id fid.ObjectID, r *wirepb.HealReply) error {
 	if err := checkRange(w.ext.Start, w.ext.Len()); err != nil {
 		return err
 	}
-	// This renews the hold. It is not kept in use, since clients would then wait for the source beyond the hold's end.
-	if err := o.useHold(&scratchOf(e).access, peerOf(f.mdt), w); err != nil {
-		return err
-	}
-	o.unlock(e)
-
-	e.WillWait()
-	if err := o.sources.fetches.Acquire(c.Context(), 1); err != nil {
+	if err := f.begin(e, w, 1); err != nil {
 		return err
 	}
 	defer o.sources.fetches.Release(1)
 	ctx, cancel := context.WithTimeout(c.Context(), fetchTime)
 	defer cancel()
-	read := rpc.Request{
-		Op:   wire.OpRead,
-		Body: &wirepb.ReadRequest{Object: m.Source.Object, Lock: m.Source.Hold, Offset: w.ext.Start, Length: uint32(w.ext.Len())},
-		Into: c.BulkBuffer(int(w.ext.Len())),
+	data := c.BulkBuffer(int(w.ext.Len()))
+	n, err := f.read(ctx, m.Source, data)
+	if err != nil {
+		tellFailure(ctx, r, err)
 	}
-	if err := o.sources.do(ctx, string(m.Source.Target), &read); err != nil { // It has verified the checksum.
-		kind := status.Of(err)
-		r.FetchError = []byte(err.Error())
-		r.Unreachable = ctx.Err() != nil || kind != status.BadHandle && kind != status.IO && kind != status.NotExist
+	if err != nil || n == 0 {
 		return nil
 	}
-	if read.N == 0 {
-		return nil
-	}
-	c.Bulk = read.Into[:read.N]
-	r.Fetched = uint32(read.N)
-	return f.write(e, w)
+	c.Bulk = data[:n]
+	r.Fetched = uint32(n)
+	return f.write(e, w, extent.Extent{Start: w.ext.Start, End: w.ext.Start + uint64(n)})
 }
 
-// write stores the call's bulk, as serveWrite does that of an MDT's WRITE.
-func (f fetch) write(e *env.Env, w wanted) error {
+// begin renews the hold, and takes so many places of sources.fetches. The hold is not kept in use, since clients would then wait for the
+// source beyond the hold's end.
+func (f fetch) begin(e *env.Env, w wanted, places int64) error {
+	o := f.ost
+	if err := o.useHold(&scratchOf(e).access, peerOf(f.mdt), w); err != nil {
+		return err
+	}
+	o.unlock(e)
+	e.WillWait()
+	return o.sources.fetches.Acquire(f.call.Context(), places)
+}
+
+// read reads a source from the start of the request's range on, and verifies the checksum.
+func (f fetch) read(ctx context.Context, source *wirepb.FetchSource, into []byte) (int, error) {
+	read := rpc.Request{
+		Op:   wire.OpRead,
+		Body: &wirepb.ReadRequest{Object: source.Object, Lock: source.Hold, Offset: f.request.Start, Length: uint32(len(into))},
+		Into: into,
+	}
+	err := f.ost.sources.do(ctx, string(source.Target), &read)
+	return read.N, err
+}
+
+// tellFailure puts the error of a read under ctx into the reply.
+func tellFailure(ctx context.Context, r *wirepb.HealReply, err error) {
+	kind := status.Of(err)
+	r.FetchError = []byte(err.Error())
+	r.Unreachable = ctx.Err() != nil || kind != status.BadHandle && kind != status.IO && kind != status.NotExist
+}
+
+// write stores the call's bulk in runs, as serveWrite does that of an MDT's WRITE.
+func (f fetch) write(e *env.Env, w wanted, runs ...extent.Extent) error {
 	o, c, m := f.ost, f.call, f.request
 	if _, ok := o.o.FailPoints.Reach(failpoint.NoSpace, wire.OpWrite.String(), o.o.Name); ok {
 		return status.NoSpace
@@ -81,7 +98,7 @@ func (f fetch) write(e *env.Env, w wanted) error {
 	sc.write.Reset()
 	sc.write.Object = object
 	sc.write.Uid, sc.write.Gid, sc.write.Project = m.Uid, m.Gid, m.Project
-	sc.runs = append(sc.runs[:0], extent.Extent{Start: w.ext.Start, End: w.ext.Start + uint64(len(c.Bulk))})
+	sc.runs = append(sc.runs[:0], runs...)
 	if err := o.useHold(&sc.access, peerOf(f.mdt), w); err != nil {
 		return err
 	}

@@ -123,6 +123,8 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 		}
 	case wirepb.HealRequest_FETCH:
 		err = fetch{ost: o, mdt: x, call: c, request: m}.serve(e, id, r)
+	case wirepb.HealRequest_COMBINE:
+		err = fetch{ost: o, mdt: x, call: c, request: m}.combine(e, id, r)
 	case wirepb.HealRequest_HISTORY:
 		if m.Hold != 0 {
 			err = o.useHold(&scratchOf(e).access, peerOf(x), wanted{id: id, ext: ext, lock: m.Hold})

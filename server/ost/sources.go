@@ -18,7 +18,7 @@ const (
 	// fetchesMax bounds the fetches of an OST that have a buffer, of 4 MiB at most. Further ones wait.
 	fetchesMax = 16
 	// sourcesMax bounds an OST's connections to others. A further one replaces that which has been idle longest. There always is
-	// one, since this is above fetchesMax.
+	// one, since a place among the fetches is good for fewer than four sources.
 	sourcesMax = 64
 	// sourceIdleTime is how long a connection stays without a fetch, and twice that at most.
 	sourceIdleTime = 15 * time.Second

@@ -107,6 +107,11 @@ const (
 	MirrorRequest_REPAIR MirrorRequest_Verb = 5
 	// READ returns the next bytes of the one mirror in mirrors, in whatever state it is.
 	MirrorRequest_READ MirrorRequest_Verb = 6
+	// THAW has the sealed components that overlap [start, end) turned back into mirrors. It replies at once, and the sender repeats it while
+	// the reply has a cursor. It fails with ENOSPC or EDQUOT if there is no room, and has changed nothing then.
+	MirrorRequest_THAW MirrorRequest_Verb = 7
+	// CUT is THAW before a truncate to the size start. The components behind that lose their objects instead, unless a snapshot needs them.
+	MirrorRequest_CUT MirrorRequest_Verb = 8
 )
 
 // Enum value maps for MirrorRequest_Verb.
@@ -119,6 +124,8 @@ var (
 		4: "SPLIT",
 		5: "REPAIR",
 		6: "READ",
+		7: "THAW",
+		8: "CUT",
 	}
 	MirrorRequest_Verb_value = map[string]int32{
 		"RECALL": 0,
@@ -128,6 +135,8 @@ var (
 		"SPLIT":  4,
 		"REPAIR": 5,
 		"READ":   6,
+		"THAW":   7,
+		"CUT":    8,
 	}
 )
 
@@ -193,6 +202,8 @@ const (
 	HealRequest_FETCH HealRequest_Verb = 14
 	// HISTORY compares or copies what snapshots have of the object: see HistoryRequest.
 	HealRequest_HISTORY HealRequest_Verb = 15
+	// COMBINE is FETCH of the sum of terms, each multiplied by its factor. The range is whole blocks up to the object's end, and at most 1 MiB.
+	HealRequest_COMBINE HealRequest_Verb = 16
 )
 
 // Enum value maps for HealRequest_Verb.
@@ -214,6 +225,7 @@ var (
 		13: "DIGEST_OUTDATED",
 		14: "FETCH",
 		15: "HISTORY",
+		16: "COMBINE",
 	}
 	HealRequest_Verb_value = map[string]int32{
 		"STATE":           0,
@@ -232,6 +244,7 @@ var (
 		"DIGEST_OUTDATED": 13,
 		"FETCH":           14,
 		"HISTORY":         15,
+		"COMBINE":         16,
 	}
 )
 
@@ -327,7 +340,7 @@ func (x HistoryRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HistoryRequest_Verb.Descriptor instead.
 func (HistoryRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{148, 0}
+	return file_wire_proto_rawDescGZIP(), []int{149, 0}
 }
 
 type SnapshotRequest_Verb int32
@@ -379,7 +392,7 @@ func (x SnapshotRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotRequest_Verb.Descriptor instead.
 func (SnapshotRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{150, 0}
+	return file_wire_proto_rawDescGZIP(), []int{151, 0}
 }
 
 type SnapshotRequest_Cut_Part int32
@@ -429,7 +442,7 @@ func (x SnapshotRequest_Cut_Part) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotRequest_Cut_Part.Descriptor instead.
 func (SnapshotRequest_Cut_Part) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{150, 0, 0}
+	return file_wire_proto_rawDescGZIP(), []int{151, 0, 0}
 }
 
 type Empty struct {
@@ -11534,6 +11547,8 @@ type MirrorRequest struct {
 	OtherSeq      uint64   `protobuf:"fixed64,7,opt,name=other_seq,json=otherSeq,proto3" json:"other_seq,omitempty"`
 	OtherOid      uint32   `protobuf:"varint,8,opt,name=other_oid,json=otherOid,proto3" json:"other_oid,omitempty"`
 	Mirrors       []uint32 `protobuf:"varint,9,rep,packed,name=mirrors,proto3" json:"mirrors,omitempty"`
+	Start         uint64   `protobuf:"varint,10,opt,name=start,proto3" json:"start,omitempty"`
+	End           uint64   `protobuf:"varint,11,opt,name=end,proto3" json:"end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11629,6 +11644,20 @@ func (x *MirrorRequest) GetMirrors() []uint32 {
 		return x.Mirrors
 	}
 	return nil
+}
+
+func (x *MirrorRequest) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *MirrorRequest) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
 }
 
 // MirrorReply answers RESYNC and VERIFY after a second or so.
@@ -11728,6 +11757,10 @@ type MirrorDifference struct {
 	Start         uint64                 `protobuf:"varint,4,opt,name=start,proto3" json:"start,omitempty"`
 	End           uint64                 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
 	Damaged       bool                   `protobuf:"varint,6,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	// coded says that the object is a shard of a coded component, so that no mirror is meant. parity says that it holds parity. start and end
+	// then span the data that this parity is made from.
+	Coded         bool `protobuf:"varint,7,opt,name=coded,proto3" json:"coded,omitempty"`
+	Parity        bool `protobuf:"varint,8,opt,name=parity,proto3" json:"parity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11800,6 +11833,20 @@ func (x *MirrorDifference) GetEnd() uint64 {
 func (x *MirrorDifference) GetDamaged() bool {
 	if x != nil {
 		return x.Damaged
+	}
+	return false
+}
+
+func (x *MirrorDifference) GetCoded() bool {
+	if x != nil {
+		return x.Coded
+	}
+	return false
+}
+
+func (x *MirrorDifference) GetParity() bool {
+	if x != nil {
+		return x.Parity
 	}
 	return false
 }
@@ -13397,9 +13444,13 @@ type HealRequest struct {
 	// placement is stored with the object by STAT, and by a HOLD with a fence.
 	Placement *Placement `protobuf:"bytes,14,opt,name=placement,proto3" json:"placement,omitempty"`
 	// share asks HOLD for a capability, with which another OST can read the first 4 MiB of the range while the hold lasts.
-	Share         bool            `protobuf:"varint,15,opt,name=share,proto3" json:"share,omitempty"`
-	Source        *FetchSource    `protobuf:"bytes,16,opt,name=source,proto3" json:"source,omitempty"`
-	History       *HistoryRequest `protobuf:"bytes,17,opt,name=history,proto3" json:"history,omitempty"`
+	Share   bool            `protobuf:"varint,15,opt,name=share,proto3" json:"share,omitempty"`
+	Source  *FetchSource    `protobuf:"bytes,16,opt,name=source,proto3" json:"source,omitempty"`
+	History *HistoryRequest `protobuf:"bytes,17,opt,name=history,proto3" json:"history,omitempty"`
+	Terms   []*Term         `protobuf:"bytes,18,rep,name=terms,proto3" json:"terms,omitempty"`
+	// sparse lets COMBINE leave out zeros, because the range is a hole. With compare it writes nothing, and tells whether the object differs.
+	Sparse        bool `protobuf:"varint,19,opt,name=sparse,proto3" json:"sparse,omitempty"`
+	Compare       bool `protobuf:"varint,20,opt,name=compare,proto3" json:"compare,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13553,6 +13604,88 @@ func (x *HealRequest) GetHistory() *HistoryRequest {
 	return nil
 }
 
+func (x *HealRequest) GetTerms() []*Term {
+	if x != nil {
+		return x.Terms
+	}
+	return nil
+}
+
+func (x *HealRequest) GetSparse() bool {
+	if x != nil {
+		return x.Sparse
+	}
+	return false
+}
+
+func (x *HealRequest) GetCompare() bool {
+	if x != nil {
+		return x.Compare
+	}
+	return false
+}
+
+// Term is one source of a COMBINE. It must have length bytes of the range, and counts as zeros behind those.
+type Term struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Source        *FetchSource           `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
+	Factor        uint32                 `protobuf:"varint,2,opt,name=factor,proto3" json:"factor,omitempty"`
+	Length        uint32                 `protobuf:"varint,3,opt,name=length,proto3" json:"length,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Term) Reset() {
+	*x = Term{}
+	mi := &file_wire_proto_msgTypes[148]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Term) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Term) ProtoMessage() {}
+
+func (x *Term) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[148]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Term.ProtoReflect.Descriptor instead.
+func (*Term) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{148}
+}
+
+func (x *Term) GetSource() *FetchSource {
+	if x != nil {
+		return x.Source
+	}
+	return nil
+}
+
+func (x *Term) GetFactor() uint32 {
+	if x != nil {
+		return x.Factor
+	}
+	return 0
+}
+
+func (x *Term) GetLength() uint32 {
+	if x != nil {
+		return x.Length
+	}
+	return 0
+}
+
 // HistoryRequest is about the versions of an object, which are what the snapshots have of it. A set of blocks is a bitmap of the MiB that
 // begins at HealRequest.start. If HealRequest.hold is set, the request fails unless that hold has lasted.
 type HistoryRequest struct {
@@ -13570,7 +13703,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13582,7 +13715,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13595,7 +13728,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{148}
+	return file_wire_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *HistoryRequest) GetVerb() HistoryRequest_Verb {
@@ -13655,7 +13788,7 @@ type ObjectVersion struct {
 
 func (x *ObjectVersion) Reset() {
 	*x = ObjectVersion{}
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13667,7 +13800,7 @@ func (x *ObjectVersion) String() string {
 func (*ObjectVersion) ProtoMessage() {}
 
 func (x *ObjectVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13680,7 +13813,7 @@ func (x *ObjectVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectVersion.ProtoReflect.Descriptor instead.
 func (*ObjectVersion) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{149}
+	return file_wire_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *ObjectVersion) GetEpoch() uint32 {
@@ -13741,7 +13874,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13753,7 +13886,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13766,7 +13899,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{150}
+	return file_wire_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *SnapshotRequest) GetVerb() SnapshotRequest_Verb {
@@ -13816,7 +13949,7 @@ type SnapshotReply struct {
 
 func (x *SnapshotReply) Reset() {
 	*x = SnapshotReply{}
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13828,7 +13961,7 @@ func (x *SnapshotReply) String() string {
 func (*SnapshotReply) ProtoMessage() {}
 
 func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13841,7 +13974,7 @@ func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReply.ProtoReflect.Descriptor instead.
 func (*SnapshotReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{151}
+	return file_wire_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *SnapshotReply) GetHighest() uint32 {
@@ -13878,7 +14011,7 @@ type SnapshotDiffRequest struct {
 
 func (x *SnapshotDiffRequest) Reset() {
 	*x = SnapshotDiffRequest{}
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13890,7 +14023,7 @@ func (x *SnapshotDiffRequest) String() string {
 func (*SnapshotDiffRequest) ProtoMessage() {}
 
 func (x *SnapshotDiffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13903,7 +14036,7 @@ func (x *SnapshotDiffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiffRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotDiffRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{152}
+	return file_wire_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *SnapshotDiffRequest) GetCaller() *Caller {
@@ -13944,7 +14077,7 @@ type SnapshotDiffReply struct {
 
 func (x *SnapshotDiffReply) Reset() {
 	*x = SnapshotDiffReply{}
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13956,7 +14089,7 @@ func (x *SnapshotDiffReply) String() string {
 func (*SnapshotDiffReply) ProtoMessage() {}
 
 func (x *SnapshotDiffReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13969,7 +14102,7 @@ func (x *SnapshotDiffReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiffReply.ProtoReflect.Descriptor instead.
 func (*SnapshotDiffReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{153}
+	return file_wire_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *SnapshotDiffReply) GetPage() []byte {
@@ -13993,7 +14126,7 @@ type FetchSource struct {
 
 func (x *FetchSource) Reset() {
 	*x = FetchSource{}
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14005,7 +14138,7 @@ func (x *FetchSource) String() string {
 func (*FetchSource) ProtoMessage() {}
 
 func (x *FetchSource) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14018,7 +14151,7 @@ func (x *FetchSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchSource.ProtoReflect.Descriptor instead.
 func (*FetchSource) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{154}
+	return file_wire_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *FetchSource) GetTarget() []byte {
@@ -14088,15 +14221,17 @@ type HealReply struct {
 	FetchError  []byte `protobuf:"bytes,28,opt,name=fetch_error,json=fetchError,proto3" json:"fetch_error,omitempty"`
 	Unreachable bool   `protobuf:"varint,29,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
 	// versions and own answer HISTORY.
-	Versions      []*ObjectVersion `protobuf:"bytes,30,rep,name=versions,proto3" json:"versions,omitempty"`
-	Own           [][]byte         `protobuf:"bytes,31,rep,name=own,proto3" json:"own,omitempty"`
+	Versions []*ObjectVersion `protobuf:"bytes,30,rep,name=versions,proto3" json:"versions,omitempty"`
+	Own      [][]byte         `protobuf:"bytes,31,rep,name=own,proto3" json:"own,omitempty"`
+	// differs answers a COMBINE with compare.
+	Differs       bool `protobuf:"varint,32,opt,name=differs,proto3" json:"differs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HealReply) Reset() {
 	*x = HealReply{}
-	mi := &file_wire_proto_msgTypes[155]
+	mi := &file_wire_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14108,7 +14243,7 @@ func (x *HealReply) String() string {
 func (*HealReply) ProtoMessage() {}
 
 func (x *HealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[155]
+	mi := &file_wire_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14121,7 +14256,7 @@ func (x *HealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealReply.ProtoReflect.Descriptor instead.
 func (*HealReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{155}
+	return file_wire_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *HealReply) GetRecovering() bool {
@@ -14334,6 +14469,13 @@ func (x *HealReply) GetOwn() [][]byte {
 	return nil
 }
 
+func (x *HealReply) GetDiffers() bool {
+	if x != nil {
+		return x.Differs
+	}
+	return false
+}
+
 // FenceRefusal says that a client of a file was refused by a layout fence.
 type FenceRefusal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -14346,7 +14488,7 @@ type FenceRefusal struct {
 
 func (x *FenceRefusal) Reset() {
 	*x = FenceRefusal{}
-	mi := &file_wire_proto_msgTypes[156]
+	mi := &file_wire_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14358,7 +14500,7 @@ func (x *FenceRefusal) String() string {
 func (*FenceRefusal) ProtoMessage() {}
 
 func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[156]
+	mi := &file_wire_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14371,7 +14513,7 @@ func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRefusal.ProtoReflect.Descriptor instead.
 func (*FenceRefusal) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{156}
+	return file_wire_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *FenceRefusal) GetSeq() uint64 {
@@ -14416,7 +14558,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_wire_proto_msgTypes[157]
+	mi := &file_wire_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14428,7 +14570,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[157]
+	mi := &file_wire_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14441,7 +14583,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{157}
+	return file_wire_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *TrashRequest) GetCaller() *Caller {
@@ -14538,7 +14680,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_wire_proto_msgTypes[158]
+	mi := &file_wire_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14550,7 +14692,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[158]
+	mi := &file_wire_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14563,7 +14705,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{158}
+	return file_wire_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *TrashReply) GetResult() []byte {
@@ -14583,7 +14725,7 @@ type ReclaimRequest struct {
 
 func (x *ReclaimRequest) Reset() {
 	*x = ReclaimRequest{}
-	mi := &file_wire_proto_msgTypes[159]
+	mi := &file_wire_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14595,7 +14737,7 @@ func (x *ReclaimRequest) String() string {
 func (*ReclaimRequest) ProtoMessage() {}
 
 func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[159]
+	mi := &file_wire_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14608,7 +14750,7 @@ func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
 func (*ReclaimRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{159}
+	return file_wire_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ReclaimRequest) GetAvailBytes() uint64 {
@@ -14636,7 +14778,7 @@ type DelegateRequest struct {
 
 func (x *DelegateRequest) Reset() {
 	*x = DelegateRequest{}
-	mi := &file_wire_proto_msgTypes[160]
+	mi := &file_wire_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14648,7 +14790,7 @@ func (x *DelegateRequest) String() string {
 func (*DelegateRequest) ProtoMessage() {}
 
 func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[160]
+	mi := &file_wire_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14661,7 +14803,7 @@ func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateRequest.ProtoReflect.Descriptor instead.
 func (*DelegateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{160}
+	return file_wire_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *DelegateRequest) GetSeqs() []uint64 {
@@ -14717,7 +14859,7 @@ type QuotaOwner struct {
 
 func (x *QuotaOwner) Reset() {
 	*x = QuotaOwner{}
-	mi := &file_wire_proto_msgTypes[161]
+	mi := &file_wire_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14729,7 +14871,7 @@ func (x *QuotaOwner) String() string {
 func (*QuotaOwner) ProtoMessage() {}
 
 func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[161]
+	mi := &file_wire_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14742,7 +14884,7 @@ func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaOwner.ProtoReflect.Descriptor instead.
 func (*QuotaOwner) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{161}
+	return file_wire_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *QuotaOwner) GetUid() uint32 {
@@ -14786,7 +14928,7 @@ type DelegateReply struct {
 
 func (x *DelegateReply) Reset() {
 	*x = DelegateReply{}
-	mi := &file_wire_proto_msgTypes[162]
+	mi := &file_wire_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14798,7 +14940,7 @@ func (x *DelegateReply) String() string {
 func (*DelegateReply) ProtoMessage() {}
 
 func (x *DelegateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[162]
+	mi := &file_wire_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14811,7 +14953,7 @@ func (x *DelegateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateReply.ProtoReflect.Descriptor instead.
 func (*DelegateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{162}
+	return file_wire_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *DelegateReply) GetLayout() []byte {
@@ -14868,7 +15010,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_wire_proto_msgTypes[163]
+	mi := &file_wire_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14880,7 +15022,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[163]
+	mi := &file_wire_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14893,7 +15035,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{163}
+	return file_wire_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *BatchRequest) GetCallers() []*Caller {
@@ -14954,7 +15096,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_wire_proto_msgTypes[164]
+	mi := &file_wire_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14966,7 +15108,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[164]
+	mi := &file_wire_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14979,7 +15121,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{164}
+	return file_wire_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *Change) GetKind() uint32 {
@@ -15126,7 +15268,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_wire_proto_msgTypes[165]
+	mi := &file_wire_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15138,7 +15280,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[165]
+	mi := &file_wire_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15151,7 +15293,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{165}
+	return file_wire_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *BatchReply) GetRecovery() []byte {
@@ -15180,7 +15322,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_wire_proto_msgTypes[166]
+	mi := &file_wire_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15192,7 +15334,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[166]
+	mi := &file_wire_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15205,7 +15347,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{166}
+	return file_wire_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *RecallRequest) GetInos() []uint64 {
@@ -15232,7 +15374,7 @@ type RecallReply struct {
 
 func (x *RecallReply) Reset() {
 	*x = RecallReply{}
-	mi := &file_wire_proto_msgTypes[167]
+	mi := &file_wire_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15244,7 +15386,7 @@ func (x *RecallReply) String() string {
 func (*RecallReply) ProtoMessage() {}
 
 func (x *RecallReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[167]
+	mi := &file_wire_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15257,7 +15399,7 @@ func (x *RecallReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallReply.ProtoReflect.Descriptor instead.
 func (*RecallReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{167}
+	return file_wire_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *RecallReply) GetFloor() uint64 {
@@ -15282,7 +15424,7 @@ type TruncateNotice struct {
 
 func (x *TruncateNotice) Reset() {
 	*x = TruncateNotice{}
-	mi := &file_wire_proto_msgTypes[168]
+	mi := &file_wire_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15294,7 +15436,7 @@ func (x *TruncateNotice) String() string {
 func (*TruncateNotice) ProtoMessage() {}
 
 func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[168]
+	mi := &file_wire_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15307,7 +15449,7 @@ func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNotice.ProtoReflect.Descriptor instead.
 func (*TruncateNotice) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{168}
+	return file_wire_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *TruncateNotice) GetSeq() uint64 {
@@ -15350,7 +15492,7 @@ type TruncateNoticeReply struct {
 
 func (x *TruncateNoticeReply) Reset() {
 	*x = TruncateNoticeReply{}
-	mi := &file_wire_proto_msgTypes[169]
+	mi := &file_wire_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15362,7 +15504,7 @@ func (x *TruncateNoticeReply) String() string {
 func (*TruncateNoticeReply) ProtoMessage() {}
 
 func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[169]
+	mi := &file_wire_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15375,7 +15517,7 @@ func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNoticeReply.ProtoReflect.Descriptor instead.
 func (*TruncateNoticeReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{169}
+	return file_wire_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *TruncateNoticeReply) GetReady() bool {
@@ -15403,7 +15545,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[170]
+	mi := &file_wire_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15415,7 +15557,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[170]
+	mi := &file_wire_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15465,7 +15607,7 @@ type SnapshotRequest_Cut struct {
 
 func (x *SnapshotRequest_Cut) Reset() {
 	*x = SnapshotRequest_Cut{}
-	mi := &file_wire_proto_msgTypes[171]
+	mi := &file_wire_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15477,7 +15619,7 @@ func (x *SnapshotRequest_Cut) String() string {
 func (*SnapshotRequest_Cut) ProtoMessage() {}
 
 func (x *SnapshotRequest_Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[171]
+	mi := &file_wire_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15490,7 +15632,7 @@ func (x *SnapshotRequest_Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest_Cut.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest_Cut) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{150, 0}
+	return file_wire_proto_rawDescGZIP(), []int{151, 0}
 }
 
 func (x *SnapshotRequest_Cut) GetEpoch() uint32 {
@@ -16537,7 +16679,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x02id\x18\x05 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03gen\x18\x06 \x01(\rR\x03gen\"'\n" +
 	"\rFailCopyReply\x12\x16\n" +
-	"\x06layout\x18\x01 \x01(\fR\x06layout\"\xef\x02\n" +
+	"\x06layout\x18\x01 \x01(\fR\x06layout\"\xaa\x03\n" +
 	"\rMirrorRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
@@ -16547,7 +16689,10 @@ const file_wire_proto_rawDesc = "" +
 	"\x06cursor\x18\x06 \x01(\fR\x06cursor\x12\x1b\n" +
 	"\tother_seq\x18\a \x01(\x06R\botherSeq\x12\x1b\n" +
 	"\tother_oid\x18\b \x01(\rR\botherOid\x12\x18\n" +
-	"\amirrors\x18\t \x03(\rR\amirrors\"T\n" +
+	"\amirrors\x18\t \x03(\rR\amirrors\x12\x14\n" +
+	"\x05start\x18\n" +
+	" \x01(\x04R\x05start\x12\x10\n" +
+	"\x03end\x18\v \x01(\x04R\x03end\"g\n" +
 	"\x04Verb\x12\n" +
 	"\n" +
 	"\x06RECALL\x10\x00\x12\a\n" +
@@ -16559,7 +16704,9 @@ const file_wire_proto_rawDesc = "" +
 	"\x05SPLIT\x10\x04\x12\n" +
 	"\n" +
 	"\x06REPAIR\x10\x05\x12\b\n" +
-	"\x04READ\x10\x06\"\xd2\x01\n" +
+	"\x04READ\x10\x06\x12\b\n" +
+	"\x04THAW\x10\a\x12\a\n" +
+	"\x03CUT\x10\b\"\xd2\x01\n" +
 	"\vMirrorReply\x12\x16\n" +
 	"\x06cursor\x18\x01 \x01(\fR\x06cursor\x12\x1d\n" +
 	"\n" +
@@ -16568,14 +16715,16 @@ const file_wire_proto_rawDesc = "" +
 	"bytes_left\x18\x03 \x01(\x04R\tbytesLeft\x12\x18\n" +
 	"\aproblem\x18\x04 \x01(\fR\aproblem\x12?\n" +
 	"\vdifferences\x18\x05 \x03(\v2\x1d.strake.wire.MirrorDifferenceR\vdifferences\x12\x12\n" +
-	"\x04data\x18\x06 \x01(\fR\x04data\"\xa5\x01\n" +
+	"\x04data\x18\x06 \x01(\fR\x04data\"\xd3\x01\n" +
 	"\x10MirrorDifference\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\rR\x06mirror\x12%\n" +
 	"\x0eprimary_mirror\x18\x02 \x01(\rR\rprimaryMirror\x12\x10\n" +
 	"\x03ost\x18\x03 \x01(\rR\x03ost\x12\x14\n" +
 	"\x05start\x18\x04 \x01(\x04R\x05start\x12\x10\n" +
 	"\x03end\x18\x05 \x01(\x04R\x03end\x12\x18\n" +
-	"\adamaged\x18\x06 \x01(\bR\adamaged\"\x84\x02\n" +
+	"\adamaged\x18\x06 \x01(\bR\adamaged\x12\x14\n" +
+	"\x05coded\x18\a \x01(\bR\x05coded\x12\x16\n" +
+	"\x06parity\x18\b \x01(\bR\x06parity\"\x84\x02\n" +
 	"\x06Object\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1b\n" +
@@ -16728,7 +16877,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x05ctime\x18\v \x01(\x12R\x05ctime\"8\n" +
 	"\x0eDestroyRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x10\n" +
-	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xef\x05\n" +
+	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xd7\x06\n" +
 	"\vHealRequest\x121\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x1d.strake.wire.HealRequest.VerbR\x04verb\x12+\n" +
 	"\x06object\x18\x02 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
@@ -16748,7 +16897,10 @@ const file_wire_proto_rawDesc = "" +
 	"\tplacement\x18\x0e \x01(\v2\x16.strake.wire.PlacementR\tplacement\x12\x14\n" +
 	"\x05share\x18\x0f \x01(\bR\x05share\x120\n" +
 	"\x06source\x18\x10 \x01(\v2\x18.strake.wire.FetchSourceR\x06source\x125\n" +
-	"\ahistory\x18\x11 \x01(\v2\x1b.strake.wire.HistoryRequestR\ahistory\"\xcc\x01\n" +
+	"\ahistory\x18\x11 \x01(\v2\x1b.strake.wire.HistoryRequestR\ahistory\x12'\n" +
+	"\x05terms\x18\x12 \x03(\v2\x11.strake.wire.TermR\x05terms\x12\x16\n" +
+	"\x06sparse\x18\x13 \x01(\bR\x06sparse\x12\x18\n" +
+	"\acompare\x18\x14 \x01(\bR\acompare\"\xd9\x01\n" +
 	"\x04Verb\x12\t\n" +
 	"\x05STATE\x10\x00\x12\n" +
 	"\n" +
@@ -16770,7 +16922,12 @@ const file_wire_proto_rawDesc = "" +
 	"\aDECLINE\x10\f\x12\x13\n" +
 	"\x0fDIGEST_OUTDATED\x10\r\x12\t\n" +
 	"\x05FETCH\x10\x0e\x12\v\n" +
-	"\aHISTORY\x10\x0f\"\xb6\x02\n" +
+	"\aHISTORY\x10\x0f\x12\v\n" +
+	"\aCOMBINE\x10\x10\"h\n" +
+	"\x04Term\x120\n" +
+	"\x06source\x18\x01 \x01(\v2\x18.strake.wire.FetchSourceR\x06source\x12\x16\n" +
+	"\x06factor\x18\x02 \x01(\rR\x06factor\x12\x16\n" +
+	"\x06length\x18\x03 \x01(\rR\x06length\"\xb6\x02\n" +
 	"\x0eHistoryRequest\x124\n" +
 	"\x04verb\x18\x01 \x01(\x0e2 .strake.wire.HistoryRequest.VerbR\x04verb\x12\x16\n" +
 	"\x06epochs\x18\x02 \x03(\rR\x06epochs\x126\n" +
@@ -16832,7 +16989,7 @@ const file_wire_proto_rawDesc = "" +
 	"\vFetchSource\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\fR\x06target\x12+\n" +
 	"\x06object\x18\x02 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
-	"\x04hold\x18\x03 \x01(\x06R\x04hold\"\x91\a\n" +
+	"\x04hold\x18\x03 \x01(\x06R\x04hold\"\xab\a\n" +
 	"\tHealReply\x12\x1e\n" +
 	"\n" +
 	"recovering\x18\x01 \x01(\bR\n" +
@@ -16873,7 +17030,8 @@ const file_wire_proto_rawDesc = "" +
 	"fetchError\x12 \n" +
 	"\vunreachable\x18\x1d \x01(\bR\vunreachable\x126\n" +
 	"\bversions\x18\x1e \x03(\v2\x1a.strake.wire.ObjectVersionR\bversions\x12\x10\n" +
-	"\x03own\x18\x1f \x03(\fR\x03ownJ\x04\b\x18\x10\x19\"H\n" +
+	"\x03own\x18\x1f \x03(\fR\x03own\x12\x18\n" +
+	"\adiffers\x18  \x01(\bR\adiffersJ\x04\b\x18\x10\x19\"H\n" +
 	"\fFenceRefusal\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x14\n" +
@@ -16977,7 +17135,7 @@ func file_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 172)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 173)
 var file_wire_proto_goTypes = []any{
 	(ConnectReply_Verdict)(0),     // 0: strake.wire.ConnectReply.Verdict
 	(MirrorRequest_Verb)(0),       // 1: strake.wire.MirrorRequest.Verb
@@ -17133,30 +17291,31 @@ var file_wire_proto_goTypes = []any{
 	(*Placement)(nil),             // 151: strake.wire.Placement
 	(*DestroyRequest)(nil),        // 152: strake.wire.DestroyRequest
 	(*HealRequest)(nil),           // 153: strake.wire.HealRequest
-	(*HistoryRequest)(nil),        // 154: strake.wire.HistoryRequest
-	(*ObjectVersion)(nil),         // 155: strake.wire.ObjectVersion
-	(*SnapshotRequest)(nil),       // 156: strake.wire.SnapshotRequest
-	(*SnapshotReply)(nil),         // 157: strake.wire.SnapshotReply
-	(*SnapshotDiffRequest)(nil),   // 158: strake.wire.SnapshotDiffRequest
-	(*SnapshotDiffReply)(nil),     // 159: strake.wire.SnapshotDiffReply
-	(*FetchSource)(nil),           // 160: strake.wire.FetchSource
-	(*HealReply)(nil),             // 161: strake.wire.HealReply
-	(*FenceRefusal)(nil),          // 162: strake.wire.FenceRefusal
-	(*TrashRequest)(nil),          // 163: strake.wire.TrashRequest
-	(*TrashReply)(nil),            // 164: strake.wire.TrashReply
-	(*ReclaimRequest)(nil),        // 165: strake.wire.ReclaimRequest
-	(*DelegateRequest)(nil),       // 166: strake.wire.DelegateRequest
-	(*QuotaOwner)(nil),            // 167: strake.wire.QuotaOwner
-	(*DelegateReply)(nil),         // 168: strake.wire.DelegateReply
-	(*BatchRequest)(nil),          // 169: strake.wire.BatchRequest
-	(*Change)(nil),                // 170: strake.wire.Change
-	(*BatchReply)(nil),            // 171: strake.wire.BatchReply
-	(*RecallRequest)(nil),         // 172: strake.wire.RecallRequest
-	(*RecallReply)(nil),           // 173: strake.wire.RecallReply
-	(*TruncateNotice)(nil),        // 174: strake.wire.TruncateNotice
-	(*TruncateNoticeReply)(nil),   // 175: strake.wire.TruncateNoticeReply
-	(*ParentsReply_Link)(nil),     // 176: strake.wire.ParentsReply.Link
-	(*SnapshotRequest_Cut)(nil),   // 177: strake.wire.SnapshotRequest.Cut
+	(*Term)(nil),                  // 154: strake.wire.Term
+	(*HistoryRequest)(nil),        // 155: strake.wire.HistoryRequest
+	(*ObjectVersion)(nil),         // 156: strake.wire.ObjectVersion
+	(*SnapshotRequest)(nil),       // 157: strake.wire.SnapshotRequest
+	(*SnapshotReply)(nil),         // 158: strake.wire.SnapshotReply
+	(*SnapshotDiffRequest)(nil),   // 159: strake.wire.SnapshotDiffRequest
+	(*SnapshotDiffReply)(nil),     // 160: strake.wire.SnapshotDiffReply
+	(*FetchSource)(nil),           // 161: strake.wire.FetchSource
+	(*HealReply)(nil),             // 162: strake.wire.HealReply
+	(*FenceRefusal)(nil),          // 163: strake.wire.FenceRefusal
+	(*TrashRequest)(nil),          // 164: strake.wire.TrashRequest
+	(*TrashReply)(nil),            // 165: strake.wire.TrashReply
+	(*ReclaimRequest)(nil),        // 166: strake.wire.ReclaimRequest
+	(*DelegateRequest)(nil),       // 167: strake.wire.DelegateRequest
+	(*QuotaOwner)(nil),            // 168: strake.wire.QuotaOwner
+	(*DelegateReply)(nil),         // 169: strake.wire.DelegateReply
+	(*BatchRequest)(nil),          // 170: strake.wire.BatchRequest
+	(*Change)(nil),                // 171: strake.wire.Change
+	(*BatchReply)(nil),            // 172: strake.wire.BatchReply
+	(*RecallRequest)(nil),         // 173: strake.wire.RecallRequest
+	(*RecallReply)(nil),           // 174: strake.wire.RecallReply
+	(*TruncateNotice)(nil),        // 175: strake.wire.TruncateNotice
+	(*TruncateNoticeReply)(nil),   // 176: strake.wire.TruncateNoticeReply
+	(*ParentsReply_Link)(nil),     // 177: strake.wire.ParentsReply.Link
+	(*SnapshotRequest_Cut)(nil),   // 178: strake.wire.SnapshotRequest.Cut
 }
 var file_wire_proto_depIdxs = []int32{
 	12,  // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
@@ -17263,7 +17422,7 @@ var file_wire_proto_depIdxs = []int32{
 	36,  // 101: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
 	8,   // 102: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
 	36,  // 103: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	176, // 104: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	177, // 104: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
 	130, // 105: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
 	8,   // 106: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
 	1,   // 107: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
@@ -17283,28 +17442,30 @@ var file_wire_proto_depIdxs = []int32{
 	2,   // 121: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
 	136, // 122: strake.wire.HealRequest.object:type_name -> strake.wire.Object
 	151, // 123: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
-	160, // 124: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
-	154, // 125: strake.wire.HealRequest.history:type_name -> strake.wire.HistoryRequest
-	3,   // 126: strake.wire.HistoryRequest.verb:type_name -> strake.wire.HistoryRequest.Verb
-	155, // 127: strake.wire.HistoryRequest.versions:type_name -> strake.wire.ObjectVersion
-	4,   // 128: strake.wire.SnapshotRequest.verb:type_name -> strake.wire.SnapshotRequest.Verb
-	177, // 129: strake.wire.SnapshotRequest.cuts:type_name -> strake.wire.SnapshotRequest.Cut
-	8,   // 130: strake.wire.SnapshotDiffRequest.caller:type_name -> strake.wire.Caller
-	136, // 131: strake.wire.FetchSource.object:type_name -> strake.wire.Object
-	162, // 132: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	136, // 133: strake.wire.HealReply.offer:type_name -> strake.wire.Object
-	155, // 134: strake.wire.HealReply.versions:type_name -> strake.wire.ObjectVersion
-	8,   // 135: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	167, // 136: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	8,   // 137: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	170, // 138: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	9,   // 139: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	5,   // 140: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
-	141, // [141:141] is the sub-list for method output_type
-	141, // [141:141] is the sub-list for method input_type
-	141, // [141:141] is the sub-list for extension type_name
-	141, // [141:141] is the sub-list for extension extendee
-	0,   // [0:141] is the sub-list for field type_name
+	161, // 124: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
+	155, // 125: strake.wire.HealRequest.history:type_name -> strake.wire.HistoryRequest
+	154, // 126: strake.wire.HealRequest.terms:type_name -> strake.wire.Term
+	161, // 127: strake.wire.Term.source:type_name -> strake.wire.FetchSource
+	3,   // 128: strake.wire.HistoryRequest.verb:type_name -> strake.wire.HistoryRequest.Verb
+	156, // 129: strake.wire.HistoryRequest.versions:type_name -> strake.wire.ObjectVersion
+	4,   // 130: strake.wire.SnapshotRequest.verb:type_name -> strake.wire.SnapshotRequest.Verb
+	178, // 131: strake.wire.SnapshotRequest.cuts:type_name -> strake.wire.SnapshotRequest.Cut
+	8,   // 132: strake.wire.SnapshotDiffRequest.caller:type_name -> strake.wire.Caller
+	136, // 133: strake.wire.FetchSource.object:type_name -> strake.wire.Object
+	163, // 134: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	136, // 135: strake.wire.HealReply.offer:type_name -> strake.wire.Object
+	156, // 136: strake.wire.HealReply.versions:type_name -> strake.wire.ObjectVersion
+	8,   // 137: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	168, // 138: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	8,   // 139: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	171, // 140: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	9,   // 141: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	5,   // 142: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
+	143, // [143:143] is the sub-list for method output_type
+	143, // [143:143] is the sub-list for method input_type
+	143, // [143:143] is the sub-list for extension type_name
+	143, // [143:143] is the sub-list for extension extendee
+	0,   // [0:143] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -17318,7 +17479,7 @@ func file_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   172,
+			NumMessages:   173,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

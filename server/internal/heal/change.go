@@ -86,6 +86,9 @@ func (g *Files) change(ctx context.Context, f fid.FID, reserved []*osp.Allocatio
 	if err == nil {
 		err = g.publish(o, f)
 	}
+	if err == nil && file.Cut {
+		g.o.TaintWriters(f) // They have counted bytes that are gone.
+	}
 	published = err == nil
 	if published {
 		g.periods.changed(f)
@@ -185,6 +188,10 @@ func putEdited(t *mdd.Txn, n *record.Inode, file *File, was *layout.Layout, rese
 	// Otherwise the first write tells the new objects whose they are.
 	if file.reattaching || (len(added) > 0 && n.State&record.StateChowned != 0) {
 		t.ChownObjects(n, l)
+	}
+	if file.Cut {
+		t.Retention.Strip(n)
+		n.SizeValid = false
 	}
 	if file.Foreign {
 		t.Retention.Detach(n)

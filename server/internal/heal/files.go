@@ -54,6 +54,8 @@ type Options struct {
 	TaintWriters func(fid.FID)
 	// OldClients reports whether a client that knows no mirrors may be using a file, which is mirrored or not.
 	OldClients func(f fid.FID, mirrored bool) bool
+	// OldWriters reports whether a client that may write knows no sealed components. It may be nil.
+	OldWriters func() bool
 	// Reattached is told of the layout that Reattach is about to publish, and can refuse it.
 	Reattached func(f fid.FID, l *layout.Layout, written bool) error
 	// Format returns the highest on-disk format that may be stored.
@@ -83,7 +85,7 @@ type Hooks struct {
 	Wake func(f fid.FID, urgent bool)
 	// Repair says that a client could not read one of a file's copies. No lock is held.
 	Repair func(f fid.FID)
-	// Mirror serves MIRROR's RESYNC, VERIFY, REPAIR and READ, once the caller's permission is checked. It may wait, and
+	// Mirror serves MIRROR's verbs that need the healer, once the caller's permission is checked. It may wait, and
 	// no lock is held. request is valid until it returns, and ctx ends with the client's connection.
 	Mirror func(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (*wirepb.MirrorReply, error)
 	// Elect finds the newest copies of a file that is Restored. It fails with kind NoOST while it needs an OST that is
@@ -92,6 +94,9 @@ type Hooks struct {
 	// CheckRemoval refuses to leave a file with only the objects of rest, unless these really have all of its bytes.
 	// It returns the copies that it has relied on. It may wait, and no lock is held.
 	CheckRemoval func(ctx context.Context, file *File, rest *layout.Layout) ([]layout.Stripe, error)
+	// CodingLags reports whether a file has to wait for the objects of a component with a code, because coding is making room.
+	// It does not wait, and no lock is held.
+	CodingLags func(f fid.FID, c *layout.Component) bool
 }
 
 // File is a regular file at one moment. It shares no memory with the MDT.
@@ -121,6 +126,8 @@ type File struct {
 	Spared []layout.Stripe
 	// Foreign is set by the edit of a Change: the new objects do not have the file's history, so its snapshots are lost.
 	Foreign bool
+	// Cut is set by the edit of a Change that takes objects with data from the file. The change fails if a snapshot needs them.
+	Cut bool
 
 	readAt time.Time
 	// reattaching lets an edit add objects that were not reserved.

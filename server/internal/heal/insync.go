@@ -26,6 +26,7 @@ func (g *Files) Settle(ctx context.Context, seen *File) (bool, error) {
 		return false, nil
 	}
 	file.Layout.Unsettled = false
+	file.Layout.ColdSince = uint32(g.Now())
 	file.Layout.Change()
 	putLayout(&o.Txn, &n, &file.Layout)
 	_, err = o.Publish()

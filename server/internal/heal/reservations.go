@@ -116,7 +116,7 @@ func (c *copyReservations) lowerLocked(r *copyReservation, to int64) {
 func lackingMirrors(l *layout.Layout, others ...layout.CopyState) (most int64) {
 	for i := range l.Components {
 		c := &l.Components[i]
-		for s := range c.Stripes {
+		for s := 0; !c.Coded() && s < len(c.Stripes); s++ {
 			lacking := int64(len(c.Mirrors))
 			for _, o := range c.CopiesOf(layout.StripeIndex(s)) {
 				if o.State == layout.InSync || slices.Contains(others, o.State) {

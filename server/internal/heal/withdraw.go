@@ -201,7 +201,9 @@ func (w *withdrawal) toRefuse(file *File) (objects []*wirepb.OutdatedObject) {
 				OwnerSeq: uint64(file.FID.Seq), OwnerOid: file.FID.OID,
 			}
 			size := uint64(extent.EOF) // for a size that is not known
-			if file.SizeValid && !file.Writers {
+			if component.Coded() {
+				size = component.LengthAt(c.Index)
+			} else if file.SizeValid && !file.Writers && !component.IsParity(c.Index) {
 				size = component.ObjectSize(c.Index, file.Size)
 			}
 			objects = append(objects, &wirepb.OutdatedObject{Object: name, Size: size})

@@ -152,8 +152,7 @@ func (a aliases) locate(s *history.Snapshot, n *record.Inode) error {
 		switch c := &then.Components[i]; {
 		case len(c.Stripes) == 0:
 		case !written:
-			c.Stripes, c.Copies = nil, nil
-			c.Flags &^= layout.FlagInit
+			c.Release()
 		case !takeObjects(c, &now, s):
 			return history.ErrLost
 		}
@@ -171,7 +170,11 @@ func takeObjects(c *layout.Component, live *layout.Layout, s *history.Snapshot) 
 	if now == nil || now.Extent.Start != c.Extent.Start || now.StripeSize != c.StripeSize || len(now.Stripes) != len(c.Stripes) {
 		return false
 	}
-	c.Stripes, c.Mirrors, c.Copies = now.Stripes, now.Mirrors, nil
+	c.Stripes, c.Mirrors, c.Copies, c.Code, c.Seal = now.Stripes, now.Mirrors, nil, now.Code, nil
+	if now.Coded() { // It was coded only because all its snapshots have its present bytes. Parity protects those, and no older version.
+		c.Copies, c.Seal = now.Copies, now.Seal
+		return true
+	}
 	for i := 0; len(now.Copies) > 0 && i < len(now.Stripes); i++ {
 		copies := slices.Clone(now.CopiesOf(layout.StripeIndex(i)))
 		copies = slices.DeleteFunc(copies, func(c layout.Copy) bool { return c.State != layout.InSync })

@@ -198,7 +198,7 @@ func (l *lowestFIDs) trim() {
 }
 
 // FirstShape is the key from which ReadShapes reads all.
-const FirstShape = record.IndexStateKey + "\x00"
+const FirstShape = record.SavedKey + "\x00"
 
 // ReadShapes calls fn for a slice of the shapes from a key on, with the number of files of each, and returns the key to go on from: nil at the
 // end. fn must not wait, and l is valid during the call. The error may be ErrNoIndex.

@@ -65,6 +65,8 @@ type IndexEntries struct {
 	// OSTs are those that the inode needs, in order. Shape is empty if it has no objects.
 	OSTs  []layout.OSTIndex
 	Shape []byte
+	// Saved is its share of record.SavedKey.
+	Saved int64
 
 	layout layout.Layout
 	shaper record.Shaper
@@ -82,9 +84,11 @@ func IndexedLayout(n *record.Inode) []byte {
 func (x *IndexEntries) Read(encoded []byte) {
 	x.OSTs = x.OSTs[:0]
 	x.Shape = nil
+	x.Saved = 0
 	if len(encoded) > 0 && x.layout.Decode(encoded) == nil {
 		x.OSTs = record.NeededOSTs(x.OSTs, &x.layout)
 		x.Shape = x.shaper.Of(&x.layout)
+		x.Saved = int64(x.layout.SavedBlocks())
 	}
 }
 
@@ -107,6 +111,9 @@ func (s *indexSteps) add(tx *store.Tx, e *env.Env, tables *Tables, c indexChange
 		if _, had := slices.BinarySearch(s.old.OSTs, ost); !had {
 			tx.Put(tables.OSTIndex, key(ost), append(e.Alloc(1)[:0], record.UserVersion))
 		}
+	}
+	if more := s.new.Saved - s.old.Saved; more != 0 {
+		tx.Delta(tables.Shapes, []byte(record.SavedKey), record.AppendShapeValue(nil, more, nil))
 	}
 	if !bytes.Equal(s.old.Shape, s.new.Shape) {
 		countShape(tx, e, tables.Shapes, s.old.Shape, -1)

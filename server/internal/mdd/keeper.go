@@ -188,3 +188,21 @@ func (r *Retention) holderIn(s *history.Snapshot, id fid.FID) error {
 func hasData(n *record.Inode, l *layout.Layout) bool {
 	return n.State&record.StateWritten != 0 && (n.DecodeLayout(l) != nil || l.HasObjects())
 }
+
+// Readers returns the epochs of the snapshots that may read the objects of a component of n. ok is false if they are not known.
+func (r *Retention) Readers(list *history.List, n *record.Inode, component uint32) (epochs []fid.Epoch, ok bool) {
+	for _, s := range slices.Backward(list.All) {
+		err := r.holderIn(s, n.DataID())
+		if errors.Is(err, store.ErrNotFound) {
+			break
+		}
+		if err != nil || r.past.DecodeLayout(&r.layout) != nil {
+			return nil, false
+		}
+		if c := r.layout.ByID(component); r.past.Nlink > 0 && hasData(&r.past, &r.layout) && c != nil && len(c.Stripes) > 0 {
+			epochs = append(epochs, s.Epoch)
+		}
+	}
+	slices.Reverse(epochs)
+	return epochs, !list.Damaged
+}

@@ -87,16 +87,23 @@ func (t *Txn) measure(e *record.Trashed, n *record.Inode) {
 
 // spaceOfCopies is the space that a file with layout l takes on the OSTs, given that of one copy.
 func spaceOfCopies(bytes uint64, l *layout.Layout) uint64 {
-	var stripes, copies uint64
+	var stripes, copies, codedData, coded uint64
 	for i := range l.Components {
-		stripes += uint64(len(l.Components[i].Stripes))
-	}
-	for c := range l.Objects {
-		if c.State == layout.InSync {
-			copies++
+		c := &l.Components[i]
+		if c.Coded() {
+			data, parity := c.CodedBlocks()
+			codedData += data * 512
+			coded += (data + parity) * 512
+			continue
+		}
+		stripes += uint64(len(c.Stripes))
+		for o := range c.Objects {
+			if o.State == layout.InSync {
+				copies++
+			}
 		}
 	}
-	return bytes * copies / max(stripes, 1)
+	return coded + (bytes-min(bytes, codedData))*copies/max(stripes, 1)
 }
 
 // Untrash takes n out of the trash, if it is there. The caller gives it a name, makes it an orphan or destroys it.

@@ -46,6 +46,8 @@ func (x *indexCheck) readShapes(ctx context.Context, o *Options) (s storedShapes
 		if string(k) == record.IndexStateKey {
 			next, err := record.DecodeIndexState(v)
 			s.complete = err == nil && next == nil
+		} else if blocks, err := record.DecodeSaved(v); err == nil && string(k) == record.SavedKey {
+			s.sum += uint64(blocks) * maphash.Bytes(x.seed, k)
 		} else if files, err := record.DecodeShape(k, v, &x.shape); err == nil {
 			s.sum += uint64(files) * maphash.Bytes(x.seed, k)
 		} else {
@@ -69,6 +71,7 @@ func (x *indexCheck) note(scan int, n *record.Inode) (osts uint32) {
 		key := record.KeyOfShape(x.entries.Shape)
 		x.found[scan] += maphash.Bytes(x.seed, key[:])
 	}
+	x.found[scan] += uint64(x.entries.Saved) * maphash.String(x.seed, record.SavedKey)
 	for _, ost := range x.entries.OSTs {
 		osts += x.ostSum(ost)
 	}

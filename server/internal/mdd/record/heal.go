@@ -19,11 +19,17 @@ const (
 )
 
 // NeedsHealing reports whether a file with layout l belongs in the heal queue: it is unsettled or degraded, has a copy that is not in sync, or
-// is being moved.
+// is being moved or coded.
 func NeedsHealing(l *layout.Layout) bool {
 	for i := range l.Components {
 		c := &l.Components[i]
 		if len(c.Copies) == 0 {
+			continue
+		}
+		if c.Seal != nil && (!c.Coded() || slices.ContainsFunc(c.Seal.Objects, func(o layout.Copy) bool { return o.State != layout.InSync })) {
+			return true
+		}
+		if c.Coded() && !l.Unsettled {
 			continue
 		}
 		if l.Unsettled || len(c.Mirrors) == 1 || len(c.Copies) != len(c.Mirrors)*len(c.Stripes) ||

@@ -33,7 +33,24 @@ func DecodeUser(k, v []byte) (ost layout.OSTIndex, f fid.FID, err error) {
 	return layout.OSTIndex(binary.BigEndian.Uint32(k)), f, err
 }
 
-// NeededOSTs returns the OSTs that l Needs, in order and each once, in the memory of osts.
+// The cold queue lies in the same table, behind all OSTs. It has the settled files that await coding, the oldest first: in place of an OST's
+// index stands coldBit with the seconds from coldEpoch to Layout.ColdSince.
+const (
+	coldBit   = 1 << 31
+	coldEpoch = 1_700_000_000
+)
+
+// ColdIndex stands for an OST in the keys of the files that have been cold since a time, in seconds since 1970.
+func ColdIndex(since int64) layout.OSTIndex {
+	return coldBit | layout.OSTIndex(min(max(since-coldEpoch, 0), coldBit-1))
+}
+
+// ColdSince is the inverse of ColdIndex. ok is false for the index of an OST.
+func ColdSince(index layout.OSTIndex) (since int64, ok bool) {
+	return int64(index&^coldBit) + coldEpoch, index&coldBit != 0
+}
+
+// NeededOSTs returns the OSTs that l Needs, in order and each once, in the memory of osts. A ColdIndex follows if the file is in the cold queue.
 func NeededOSTs(osts []layout.OSTIndex, l *layout.Layout) []layout.OSTIndex {
 	osts = osts[:0]
 	for o := range l.Objects {
@@ -49,6 +66,9 @@ func NeededOSTs(osts []layout.OSTIndex, l *layout.Layout) []layout.OSTIndex {
 			osts = append(osts, layout.OSTIndex(c.StripeOffset))
 		}
 	}
+	if !l.Unsettled && l.AwaitsCoding() {
+		osts = append(osts, ColdIndex(int64(l.ColdSince)))
+	}
 	slices.Sort(osts)
 	return slices.Compact(osts)
 }
@@ -59,6 +79,18 @@ func NeededOSTs(osts []layout.OSTIndex, l *layout.Layout) []layout.OSTIndex {
 //	1  1 if the index is complete, 2 if it is partial
 //	…  if partial: the first key of the table inode that it does not cover
 const IndexStateKey = "\x00"
+
+// SavedKey is the key, in the table shapes, of the sum of Layout.SavedBlocks over all files. Its value is a count without a shape.
+const SavedKey = "\x00\x00"
+
+// DecodeSaved reads the record of SavedKey.
+func DecodeSaved(v []byte) (blocks int64, err error) {
+	blocks, shape := splitShapeValue(v)
+	if blocks <= 0 || len(shape) > 0 {
+		return 0, fmt.Errorf("%w: the space that erasure coding saves", ErrFormat)
+	}
+	return blocks, nil
+}
 
 const (
 	indexComplete = 1

@@ -16,11 +16,15 @@ import (
 //	value   8  number of files; in a delta, what to add to it
 //	        1  1 if the files are unsettled, else 0. The shape begins here.
 //	           then for each component with objects:
-//	        v  number of mirrors; if there are any: the component's pool, and of each mirror v id and its pool. A pool is v length and the name.
+//	        v  number of mirrors, plus 4 with an erasure code; if there are any: the component's pool, and of each mirror v id and its pool. A pool is v length and the name.
+//	           with a code: v K, v M, v 1 if the component is coded
 //	        v  number of stripes, each: v number of objects, each: v OST index << 17 | mirror id << 1 | 1 if it is not in sync
+//	           A coded component has in place of the objects, for each shard of each set: v OST index + 1, or 0 if it is lost
 const (
 	ShapeKeySize = 16
 	countSize    = 8
+
+	hasCode = 4
 
 	mirrorShift = 1
 	ostShift    = 17
@@ -56,7 +60,12 @@ func (s *Shaper) Of(l *layout.Layout) []byte {
 	for i := range l.Components {
 		if c := &l.Components[i]; len(c.Stripes) > 0 {
 			s.addMirrors(c)
-			s.addStripes(c)
+			s.addCode(c)
+			if c.Coded() {
+				s.addShards(c)
+			} else {
+				s.addStripes(c)
+			}
 		}
 	}
 	return s.shape
@@ -70,7 +79,11 @@ func (s *Shaper) addPool(name string) {
 }
 
 func (s *Shaper) addMirrors(c *layout.Component) {
-	s.addNumber(uint64(len(c.Mirrors)))
+	count := uint64(len(c.Mirrors))
+	if !c.Code.IsZero() {
+		count += hasCode
+	}
+	s.addNumber(count)
 	if len(c.Mirrors) > 0 {
 		s.addPool(c.Pool)
 	}
@@ -84,6 +97,9 @@ func (s *Shaper) addStripes(c *layout.Component) {
 	s.stripes = slices.Grow(s.stripes[:0], len(c.Stripes))[:len(c.Stripes)]
 	clear(s.stripes)
 	for o := range c.Objects {
+		if c.IsParity(o.Index) { // It is not complete.
+			continue
+		}
 		object := uint64(o.OST)<<ostShift | uint64(o.Mirror)<<mirrorShift
 		if o.State != layout.InSync {
 			object |= 1
@@ -187,7 +203,8 @@ func (d *shapeDecoder) pool() string {
 
 func (d *shapeDecoder) component(c *layout.Component) {
 	*c = layout.Component{Stripes: c.Stripes[:0], Mirrors: c.Mirrors[:0], Copies: c.Copies[:0]}
-	mirrors := d.number(0, layout.MaxMirrors)
+	count := d.number(0, hasCode+layout.MaxMirrors)
+	mirrors := count % hasCode
 	mostObjects := uint64(1)
 	if mirrors > 0 {
 		c.Pool = d.pool()
@@ -196,6 +213,10 @@ func (d *shapeDecoder) component(c *layout.Component) {
 	for range mirrors {
 		id := uint16(d.number(1, 1<<16-1))
 		c.Mirrors = append(c.Mirrors, layout.Mirror{ID: id, Pool: d.pool()})
+	}
+	if count >= hasCode && d.code(c) {
+		d.shards(c)
+		return
 	}
 	for stripe := range d.number(1, layout.MaxStripes) {
 		for i := range d.number(1, mostObjects) {
