@@ -30,7 +30,7 @@ func (m *mds) storeCopies(ctx context.Context) error {
 	return m.mgs.SetParam(ctx, env.New(), "lod.*.default_copies", copies)
 }
 
-// hasOtherCopy reports whether each object that a file has on a target has a twin that is in sync.
+// hasOtherCopy reports whether each object that a file has on a target has a twin that is in sync, or parity.
 func (m *mds) hasOtherCopy(f fid.FID, target string) (covered bool) {
 	file, err := m.mdt.Healing().File(f)
 	if err != nil {
@@ -39,7 +39,7 @@ func (m *mds) hasOtherCopy(f fid.FID, target string) (covered bool) {
 	for _, c := range file.Layout.Components {
 		for o := range c.Objects {
 			if osp.TargetName(m.n.o.Config.FSName, o.OST) == target {
-				if covered = c.Covers(o.Index, o.Stripe, file.Layout.Gen); !covered {
+				if covered = c.Covers(o.Index, o.Stripe, file.Layout.Gen) || c.Spares(o); !covered {
 					return false
 				}
 			}

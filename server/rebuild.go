@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
@@ -31,6 +32,7 @@ func (m *mds) openHealer() {
 	m.journal = &rebuild.Journal{Device: m.dev, Table: at.mover, Writable: func() bool { return m.groupFormat() >= 5 }}
 	m.healer = rebuild.New(m.lifetime.ctx, rebuild.Options{
 		Name: m.name, Files: m.mdt.Mirrored(), OSTs: m.objects, DefaultCopies: m.mdt.DefaultCopies, Log: n.log, Stats: m.stats,
+		DefaultCode: m.mdt.DefaultCode, Scrubbed: func() time.Time { return m.state.scrub.Status().Last.Completed },
 		NameOf: n.nameOf, Journal: m.journal, Epochs: func() []fid.Epoch { return m.mdt.Snapshots().Catalog().List().Epochs },
 	})
 	execute := func(ctx context.Context, _ admin.Command, report func(admin.Progress)) error {

@@ -121,8 +121,9 @@ func mirrorResult(reply *wirepb.MirrorReply) virtual.MirrorResult {
 	r := virtual.MirrorResult{Cursor: reply.Cursor, BytesDone: reply.BytesDone, BytesLeft: reply.BytesLeft, Problem: string(reply.Problem)}
 	r.Data = reply.Data
 	for _, d := range reply.Differences[:min(len(reply.Differences), virtual.MirrorDifferencesMax)] {
-		r.Differences = append(r.Differences,
-			virtual.MirrorDifference{Mirror: d.Mirror, Primary: d.PrimaryMirror, OST: d.Ost, Start: d.Start, End: d.End, Damaged: d.Damaged})
+		r.Differences = append(r.Differences, virtual.MirrorDifference{
+			Mirror: d.Mirror, Primary: d.PrimaryMirror, OST: d.Ost, Start: d.Start, End: d.End, Damaged: d.Damaged, Coded: d.Coded, Parity: d.Parity,
+		})
 	}
 	return r
 }

@@ -196,6 +196,20 @@ func (l *Layout) SavedBlocks() (saved uint64) {
 	return saved
 }
 
+// Spares reports whether the component is coded, and the other shards that the layout has are enough to compute one of its objects.
+func (c *Component) Spares(object Copy) bool {
+	if !c.Coded() {
+		return false
+	}
+	set, others := c.SetOf(object.Index), 0
+	for shard := range set.Domains() {
+		if o, ok := c.ShardAt(set.Index(shard)); ok && o.Stripe != object.Stripe {
+			others++
+		}
+	}
+	return others >= int(set.Data)
+}
+
 // lacksShard reports whether a coded component has lost one of its objects.
 func (c *Component) lacksShard() bool {
 	for index := range StripeIndex(len(c.Stripes) + c.SetCount()*int(c.Code.Parity)) {

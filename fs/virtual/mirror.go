@@ -101,4 +101,8 @@ type MirrorDifference struct {
 	Start   uint64 `json:"start"`
 	End     uint64 `json:"end"`
 	Damaged bool   `json:"damaged,omitempty"`
+	// Coded says that the object belongs to an erasure-coded component, so that no mirror is meant. Parity says that it holds parity. Start and
+	// End then span the data that this parity is made from.
+	Coded  bool `json:"coded,omitempty"`
+	Parity bool `json:"parity,omitempty"`
 }

@@ -47,7 +47,12 @@ func NewRecipe(code layout.Code, sources []int, target int) (Recipe, error) {
 func (r Recipe) Apply(dst []byte, sources [][]byte) {
 	clear(dst)
 	for i, source := range sources {
-		source = source[:min(len(source), len(dst))]
-		reedsolomon.LowLevel{}.GalMulSliceXor(r[i], source, dst[:len(source)])
+		r.Add(dst, i, source)
 	}
+}
+
+// Add adds the part of source number i to dst.
+func (r Recipe) Add(dst []byte, i int, source []byte) {
+	source = source[:min(len(source), len(dst))]
+	reedsolomon.LowLevel{}.GalMulSliceXor(r[i], source, dst[:len(source)])
 }

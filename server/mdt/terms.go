@@ -95,7 +95,7 @@ func delegate(q *request) error {
 	case q.x.Member().Policy() != policy:
 		return notDeferred("the client's nodemap is being changed")
 	}
-	r.Layout, r.Trusted = q.layouts.wish.Append(nil), policy.AcceptsChecks()
+	r.Layout, r.Trusted = layoutFor(q.x, q.layouts.wish.Append(nil)), policy.AcceptsChecks()
 	r.Logged, r.Trash = q.h.changes.Mask() != 0, q.h.trash.Enabled()
 	r.LargeFiles = !r.Logged && q.h.format() >= formatLargeFiles
 	return nil

@@ -23,6 +23,9 @@ func (s *Set) Version(ctx context.Context, l *layout.Layout) (uint64, error) {
 	g.SetLimit(versionsAtOnce)
 	var sum atomic.Uint64
 	for i := range l.Components {
+		if l.Components[i].Coded() { // Its bytes cannot change, and its objects may be lost.
+			continue
+		}
 		for _, st := range l.Components[i].Stripes { // Each copy counts its own versions: those of the primaries are the file's.
 			g.Go(func() error {
 				v, err := s.objectVersion(ctx, st)

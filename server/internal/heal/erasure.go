@@ -42,27 +42,29 @@ func (g *Files) Readers(f fid.FID, component uint32) (epochs []fid.Epoch, ok boo
 	return epochs, ok, nil
 }
 
-// ReserveSpace holds bytes on OSTs against the limits of a file's owner until release is called. The mover's own writes are never refused, so
-// this has to come before them. Its error is of kind Quota if there is no room.
-func (g *Files) ReserveSpace(ctx context.Context, file *File, bytes uint64) (release func(), err error) {
-	var held []heldQuota
-	release = func() {
-		for _, h := range held {
-			g.o.Limits.Moved(h.id, h.onOST)
-		}
-	}
-	if g.o.Limits == nil || g.ops.NS.Accounting.Off() {
-		return release, nil
+// IsRetained reports whether a snapshot may read the objects of a file.
+func (g *Files) IsRetained(f fid.FID) bool {
+	o := g.ops.Own()
+	defer o.End()
+	var n record.Inode
+	_, err := readInode(&o.Txn, f, &n)
+	return err == nil && o.Txn.Retention.IsNeeded(g.ops.NS.Snapshots.List(), &n)
+}
+
+// CheckQuota returns an error of kind Quota unless the limits of a file's owner have room for so many more bytes on OSTs. The mover's own
+// writes are never refused, so this has to come before them. It may wait.
+func (g *Files) CheckQuota(ctx context.Context, file *File, bytes uint64) error {
+	if g.o.Limits == nil || g.ops.NS.Accounting.Off() || bytes == 0 {
+		return nil
 	}
 	for _, a := range g.ops.NS.Usage.Of(mdd.OwnerOf(&record.Inode{Attr: file.Attr})).Of {
 		if !g.o.HasLimit(a) {
 			continue
 		}
 		if err := g.o.Limits.Move(ctx, a.ID, int64(bytes), false); err != nil {
-			release()
-			return nil, err
+			return err
 		}
-		held = append(held, heldQuota{id: a.ID, onOST: int64(bytes)})
+		g.o.Limits.Moved(a.ID, int64(bytes))
 	}
-	return release, nil
+	return nil
 }

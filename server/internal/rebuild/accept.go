@@ -125,6 +125,9 @@ func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Strip
 	if err != nil {
 		return err
 	}
+	if c, shard := file.Layout.FindCopy(offered); c != nil && c.Coded() && inSync(*shard) {
+		return h.acceptShard(ctx, file, c, *shard)
+	}
 	component, inSyncCopies, staleCopies := stripeOf(&file.Layout, offered)
 	if !slices.ContainsFunc(inSyncCopies, func(c layout.Copy) bool { return c.Stripe == offered }) {
 		return nil

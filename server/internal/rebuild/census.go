@@ -24,10 +24,14 @@ type census struct {
 	// These count by OST: all objects, those of mirrored components on OSTs that are down, and copies that should leave their failure
 	// domain to another. guarded by mu
 	objects, copies, crowded map[layout.OSTIndex]int64
+	codes                    codeCounts // guarded by mu
 }
 
 func newCensus(v *view) *census {
-	return &census{view: v, objects: map[layout.OSTIndex]int64{}, copies: map[layout.OSTIndex]int64{}, crowded: map[layout.OSTIndex]int64{}}
+	return &census{
+		view: v, objects: map[layout.OSTIndex]int64{}, copies: map[layout.OSTIndex]int64{}, crowded: map[layout.OSTIndex]int64{},
+		codes: codeCounts{waitingBy: map[codeInPool]int64{}},
+	}
 }
 
 // Change implements heal.Counter. It runs within creates, and allocates nothing.
@@ -45,11 +49,22 @@ func (c *census) Change(was, now *layout.Layout, files int64) {
 func (c *census) addLocked(l *layout.Layout, n int64) {
 	copies, hosts, degraded, unplaced := layout.MaxMirrors, layout.MaxMirrors, false, false
 	noDomain := false
-	for o := range l.Objects {
-		c.objects[o.OST] += n
-	}
+	c.codes.add(l, n)
 	for i := range l.Components {
 		component := &l.Components[i]
+		if component.Coded() {
+			for set := range component.Sets {
+				count := c.addSetLocked(component, set, n)
+				copies, hosts = min(copies, count.copies), min(hosts, count.hosts)
+				degraded, unplaced, noDomain = degraded || count.degraded, unplaced || count.unplaced, noDomain || count.noDomain
+			}
+			continue
+		}
+		for o := range component.Objects {
+			if !component.IsParity(o.Index) { // A shape has none of that.
+				c.objects[o.OST] += n
+			}
+		}
 		for k, primary := range component.Stripes {
 			if len(component.Mirrors) > 0 {
 				s := stripe{component, layout.StripeIndex(k), component.Mirrors, component.CopiesOf(layout.StripeIndex(k))}
@@ -128,7 +143,7 @@ func (c *census) fits(v *view) bool {
 	if c.degraded > 0 { // Only then does it matter where new copies can go.
 		return c.view.equal(v, func(o ostState) ostState {
 			o.started, o.calm = time.Time{}, time.Time{}
-			o.away, o.longAway = false, false
+			o.away, o.longAway, o.room = false, false, roomAmple
 			return o
 		})
 	}

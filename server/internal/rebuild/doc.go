@@ -9,6 +9,8 @@
 //   - step: one thing to do with a file. plan.go chooses steps, by pure functions of the file and a view.
 //   - tidy: the step that only edits the layout. repair rewrites damaged blocks. compare makes the copies in sync equal to the primary. copy
 //     brings copies into sync, each by a transfer. settle clears Layout.Unsettled.
+//   - encode: the step that codes a component (encode.go). thaw gives it its mirrors back. reconstruct replaces its shards (shards.go).
+//     codeplan.go chooses these three, and cold.go finds the files that are due.
 //   - align: the step that makes the copies equal in a pending snapshot. Repair, compare and copy end with a pass over all snapshots (history.go).
 //   - doubt: a reason to think that the copies of an unsettled file differ: an eviction, or a restart of the MDT or an OST.
 //   - order: what a drain or a rebalance wants of one file.
@@ -37,6 +39,11 @@
 // refused FAIL_COPY and reports an error, instead of relying on a copy that no longer has the write.
 //
 // Invariant: a copy in sync is given up only in the change that makes its replacement so, or if its object is missing and another is not.
+//
+// Invariant: a component is coded, or gets its mirrors back, in one change, after the new objects are on disk. Until then the old ones protect it.
+// Between two steps no component is sealed without being coded, and no seal has an object that is being filled: tidy removes both.
+//
+// Invariant: a component is coded only if each snapshot that has it has its present bytes. The shards of a set get distinct failure domains.
 //
 // Invariant: all that must survive a restart is in the layouts, the MDT's heal queue and the journal. A drain or a rebalance
 // makes its orders anew.

@@ -83,6 +83,15 @@ func (h *Healer) reserveLessBusy(ctx context.Context, wish osp.CopyWish) (*osp.A
 	return first, nil
 }
 
+// reserveInHeadroom is reserveWithRoom for an object that may take of the headroom.
+func (h *Healer) reserveInHeadroom(ctx context.Context, places []layout.OSTIndex, bytes uint64) (*osp.Allocation, error) {
+	a, err := h.reserveLessBusy(ctx, osp.CopyWish{Only: places, Bytes: bytes})
+	if err == nil {
+		h.incoming.admit(a.Stripes()[0].OST, osp.Space{}, bytes) // Without a size it admits anything.
+	}
+	return a, err
+}
+
 // reserveWithRoom reserves an object on one of places that admits a copy of so many bytes.
 func (h *Healer) reserveWithRoom(ctx context.Context, places []layout.OSTIndex, bytes uint64) (*osp.Allocation, error) {
 	wish := osp.CopyWish{Only: places, Bytes: bytes}

@@ -28,7 +28,10 @@ type Options struct {
 	Log   *slog.Logger
 	// DefaultCopies is for Status.
 	DefaultCopies func() int
-	Journal       *Journal
+	// DefaultCode is for Status too. Scrubbed returns when the MDT's last scrub has ended. Either may be nil.
+	DefaultCode func() layout.Code
+	Scrubbed    func() time.Time
+	Journal     *Journal
 	// Epochs returns those of the snapshots, in ascending order. It is nil if there never are any.
 	Epochs func() []fid.Epoch
 	// NameOf names a file for people. It may wait for the disk.
@@ -54,6 +57,8 @@ type Healer struct {
 	census        atomic.Pointer[census]
 	rebuild       progress
 	orphans       orphanState
+	cold          coldQueue
+	mismatches    mismatches
 	// overflow says that files were left to the next sweep.
 	overflow atomic.Bool
 	// These wake Run, takeCensus, sweep, settle, reattachInBackground and buildIndex.
@@ -80,6 +85,7 @@ type Healer struct {
 	moves    map[string]*progress // by redundancy.Move.Target; guarded by mu
 	reviewed chan struct{}        // closed after each review of a requested job; guarded by mu
 
+	thawing      map[*job]struct{} // those that a writer has waited for; guarded by mu
 	unrepairable map[*job]step     // the step that has ended with errDamaged; guarded by mu
 	repaired     map[string]uint64 // blocks by OST; guarded by mu
 	// deferredFiles and deferredBytes are the part of the rebuild that has no jobs; guarded by mu
@@ -101,9 +107,15 @@ func New(ctx context.Context, o Options) *Healer {
 	if o.Epochs == nil {
 		o.Epochs = func() []fid.Epoch { return nil }
 	}
+	if o.DefaultCode == nil {
+		o.DefaultCode = func() layout.Code { return layout.Code{} }
+	}
+	if o.Scrubbed == nil {
+		o.Scrubbed = func() time.Time { return time.Time{} }
+	}
 	h := &Healer{
 		o: o, ctx: ctx, pace: newPacer(defaultThreads), express: newPacer(defaultThreads), links: map[layout.OSTIndex]*link{},
-		unrepairable: map[*job]step{}, repaired: map[string]uint64{},
+		unrepairable: map[*job]step{}, repaired: map[string]uint64{}, thawing: map[*job]struct{}{},
 		jobs: map[fid.FID]*job{}, waiting: map[*job]time.Time{}, moves: map[string]*progress{}, reviewed: make(chan struct{}),
 		poke: make(chan struct{}, 1), recount: make(chan struct{}, 1), resweep: make(chan struct{}, 1), resettle: make(chan struct{}, 1),
 	}
@@ -115,7 +127,10 @@ func New(ctx context.Context, o Options) *Healer {
 	h.orphans.turn = semaphore.NewWeighted(1)
 	h.orphans.result.Store(&Orphans{})
 	h.register()
-	o.Files.SetHooks(heal.Hooks{Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror, Elect: h.electNow, CheckRemoval: h.checkRemoval})
+	h.cold.paused.Store(true) // Until walkCold has looked at the clients.
+	o.Files.SetHooks(heal.Hooks{
+		Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror, Elect: h.electNow, CheckRemoval: h.checkRemoval, CodingLags: h.codingLags,
+	})
 	return h
 }
 
@@ -129,6 +144,8 @@ func (h *Healer) Run() {
 	h.running.Go(func() { h.repeat(h.resettle, settleEvery, h.settle) })
 	h.running.Go(func() { h.repeat(h.rescan, 0, h.reattachInBackground) })
 	h.running.Go(func() { h.repeat(h.reindex, 0, h.buildIndex) })
+	h.running.Go(func() { h.every(busyTick, h.walkCold) })
+	h.running.Go(func() { h.every(idleTick, h.scrubParity) })
 	var seen *view
 	rebuilding := map[layout.OSTIndex]bool{}
 	for h.ctx.Err() == nil {
@@ -178,6 +195,13 @@ func (h *Healer) repeat(signals <-chan struct{}, pause time.Duration, fn func())
 		case <-h.ctx.Done():
 			return
 		}
+	}
+}
+
+// every calls fn with a pause in between.
+func (h *Healer) every(pause time.Duration, fn func()) {
+	for ; h.ctx.Err() == nil; sleep(h.ctx, pause) {
+		fn()
 	}
 }
 
@@ -314,7 +338,8 @@ func (h *Healer) sweep() {
 	v := h.refresh()
 	if err == nil {
 		err = h.o.Files.ScanOSTs(h.ctx, h.census.Load().misplaced(v), func(file *heal.File) bool {
-			if l := &file.Layout; l.HasCopies() && !record.NeedsHealing(l) && len(situation{view: v, file: file}.transfers()) > 0 {
+			l, x := &file.Layout, situation{view: v, file: file}
+			if l.HasCopies() && !record.NeedsHealing(l) && len(x.transfers())+len(x.replacements()) > 0 {
 				h.consider(file.FID, nil)
 			}
 			return true

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
@@ -35,7 +36,9 @@ const (
 	laneTidy
 	laneAlign
 	laneRepair
+	laneThaw
 	laneCompare
+	laneEncode
 	laneSettle
 	laneRequested
 	laneLastCopy
@@ -43,6 +46,12 @@ const (
 	laneMove
 	laneCount
 )
+
+// stepLanes has the lane of each step. A transfer that is more than a move takes an earlier one.
+var stepLanes = [stepCount]lane{
+	stepTidy: laneTidy, stepAlign: laneAlign, stepRepair: laneRepair, stepThaw: laneThaw, stepCompare: laneCompare,
+	stepReconstruct: laneMove, stepCopy: laneMove, stepEncode: laneEncode, stepSettle: laneSettle,
+}
 
 // pool returns the lane whose workers serve l, and their number. Workers mostly wait for commits, which they share; pacers bound their I/O.
 func (l lane) pool() (lane, int) {
@@ -71,6 +80,11 @@ type job struct {
 	fence              uint32
 	move               *moveOrder
 	align              *alignment
+	thaw               *thawOrder
+	// codeUntil is how long a user's request to code the file lasts. thawed and heldBack are as in coding.
+	codeUntil time.Time
+	thawed    bool
+	heldBack  []uint32
 
 	// A job is busy, or in a lane, or among Healer.waiting. Whoever has made it busy looks at the file again if it is dirty by the end.
 	busy, dirty bool
@@ -110,7 +124,7 @@ func (h *Healer) consider(f fid.FID, update func(*job)) {
 }
 
 func (h *Healer) situationLocked(j *job) situation {
-	x := situation{view: h.view.Load(), damaged: j.damaged, fence: j.fence, align: j.align}
+	x := situation{view: h.view.Load(), damaged: j.damaged, fence: j.fence, align: j.align, coding: h.codingLocked(j)}
 	if j.move != nil {
 		x.order = j.move.order
 	}
@@ -134,7 +148,7 @@ func (h *Healer) reviewLocked(j *job) {
 		if err != nil && x.align == j.align {
 			j.endAlignment(ignoreGone(err))
 		}
-		if !j.dirty && j.move != nil && !p.needs[stepTidy] && !p.needs[stepCopy] && !x.expectsOST() {
+		if !j.dirty && j.move != nil && !p.needs[stepTidy] && !p.needs[stepCopy] && !p.needs[stepReconstruct] && !x.expectsOST() {
 			j.endMove(nil)
 			j.dirty = true // What the order has begun may have to be undone.
 		}
@@ -149,6 +163,7 @@ func (h *Healer) reviewLocked(j *job) {
 	case to == laneNone && due.IsZero(), !h.admitsLocked(j, to):
 		j.lane = laneNone
 		delete(h.jobs, j.fid)
+		delete(h.thawing, j)
 	case to == laneNone:
 		j.lane, h.waiting[j] = laneNone, due
 	case to != j.lane:
@@ -163,20 +178,20 @@ func (h *Healer) reviewLocked(j *job) {
 
 // choose sets j.step and returns its lane, or else the time of the next look. Both are zero if there is nothing to wait for.
 func (j *job) choose(x situation, p plan, now time.Time) (_ lane, due time.Time) {
-	if j.move != nil {
+	if j.move != nil || j.thaw != nil && now.Before(j.thaw.until) { // Its writers have yet to hear of a failure.
 		due = now.Add(idleTick)
 	}
 	for s := range stepCount {
 		if !p.needs[s] {
 			continue
 		}
-		at, to := j.retry[s].until, [...]lane{laneTidy, laneAlign, laneRepair, laneCompare, laneMove, laneSettle}[s]
+		at, to := j.retry[s].until, stepLanes[s]
 		switch s {
 		case stepCompare:
 			if x.file.Writers && !x.file.Compare {
 				at = later(at, x.lastUpset().Add(reportTime))
 			}
-		case stepCopy:
+		case stepCopy, stepReconstruct:
 			for _, t := range p.transfers {
 				if t.target.State == layout.Stale && x.file.Writers {
 					at = later(at, j.relapse.until)
@@ -213,7 +228,8 @@ func (h *Healer) admitsLocked(j *job, to lane) bool {
 	if to == laneLastCopy || to == laneRebuild {
 		limit >>= 1 + to - laneLastCopy
 	}
-	if len(h.jobs) <= limit || j.lane != laneNone || j.move != nil || j.align != nil || j.requested || j.damaged || to == laneTidy || to == laneSettle {
+	if len(h.jobs) <= limit || j.lane != laneNone || j.move != nil || j.align != nil || j.thaw != nil ||
+		j.requested || j.damaged || to == laneTidy || to == laneSettle {
 		return true
 	}
 	h.overflow.Store(true)
@@ -262,6 +278,7 @@ func (h *Healer) runStep(j *job, pool lane) {
 	defer h.mu.Unlock()
 	s := j.step
 	w := work{Healer: h, x: h.situationLocked(j), failures: j.retry[s].count, advance: func(bytes uint64) { h.advance(j, bytes) }}
+	w.expect = func(bytes uint64) { h.expectThaw(j, bytes) }
 	j.cancel, j.damaged = cancel, j.damaged && s != stepRepair
 	h.mu.Unlock()
 	file, err := h.o.Files.File(j.fid)
@@ -277,6 +294,9 @@ func (h *Healer) runStep(j *job, pool lane) {
 	}
 	h.mu.Lock()
 	now := time.Now()
+	if held, ok := errors.AsType[heldBackError](err); ok {
+		j.heldBack, err = append(slices.Clone(j.heldBack), held.component), nil
+	}
 	if errors.Is(err, errDamaged) {
 		j.name = name
 		h.unrepairable[j] = s
@@ -292,8 +312,8 @@ func (h *Healer) runStep(j *job, pool lane) {
 	if s == stepAlign && j.align == w.x.align && (err == nil || j.retry[s].count >= giveUpAfter) {
 		j.endAlignment(err)
 	}
+	j.copied = j.copied || err == nil && (s == stepCopy || s == stepReconstruct)
 	if err == nil && s == stepCopy {
-		j.copied = true
 		if now.Sub(j.relapse.until) > 2*backoffMax {
 			j.relapse.count = 0
 		}
@@ -309,6 +329,9 @@ func (h *Healer) failedLocked(j *job, s step, err error) {
 	if errors.Is(err, heal.ErrGone) || h.ctx.Err() != nil {
 		return
 	}
+	if errors.Is(err, context.Canceled) && len(j.thaw.wanted(time.Now())) > 0 { // It has given way.
+		return
+	}
 	most, level := backoffMax, slog.LevelDebug
 	if errors.Is(err, errDamaged) {
 		most = damageBackoffMax
@@ -321,7 +344,10 @@ func (h *Healer) failedLocked(j *job, s step, err error) {
 	if j.retry[s].count == giveUpAfter {
 		level = slog.LevelWarn
 	}
-	if (s == stepCopy || s == stepTidy) && j.retry[s].count >= giveUpAfter {
+	if s == stepThaw {
+		j.thaw.noteFailure(err, j.retry[s].count)
+	}
+	if (s == stepCopy || s == stepReconstruct || s == stepTidy) && j.retry[s].count >= giveUpAfter {
 		j.endMove(err)
 	}
 	h.o.Log.Log(h.ctx, level, "work on the copies of a file has failed", "fid", j.fid.String(), "step", s.String(), "err", err)

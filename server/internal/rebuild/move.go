@@ -99,7 +99,7 @@ func (h *Healer) move(ctx context.Context, f fid.FID, m *moveOrder) error {
 	for current := (*moveOrder)(nil); current != m; { // A job has one order at a time.
 		h.consider(f, func(j *job) {
 			if j.move == nil && ctx.Err() == nil {
-				j.move, j.retry[stepCopy] = m, backoff{}
+				j.move, j.retry[stepCopy], j.retry[stepReconstruct] = m, backoff{}, backoff{}
 			}
 			current = cmp.Or(j.move, m)
 		})
@@ -124,7 +124,7 @@ func (h *Healer) move(ctx context.Context, f fid.FID, m *moveOrder) error {
 		return err
 	}
 	x := situation{view: h.view.Load(), order: m.order}
-	for s := range stripesOf(&file.Layout) {
+	for s := range stripesAndShardsOf(&file.Layout) {
 		if slices.ContainsFunc(s.copies, x.leaving) {
 			return cmp.Or(m.err, x.obstacle(s))
 		}
@@ -134,10 +134,13 @@ func (h *Healer) move(ctx context.Context, f fid.FID, m *moveOrder) error {
 
 // obstacle says why a stripe that needs a new copy has no transfer.
 func (v *view) obstacle(s stripe) error {
+	if s.component.Coded() && v.isReadable(s.component) {
+		return errNoPlace
+	}
 	if len(v.sources(s)) == 0 {
 		return errors.New("each OST with a copy in sync is down, in recovery, or too old for mirrors")
 	}
-	return errors.New("no OST of its pool in a free failure domain is up, active and has room: add one")
+	return errNoPlace
 }
 
 // survey asks the OSTs that are up for their state, so that the view that it returns knows those that have just connected.
@@ -161,7 +164,7 @@ func (h *Healer) Drain(ctx context.Context, ost layout.OSTIndex, name string) (M
 	each := func(fn func(f fid.FID, o order, bytes uint64)) error {
 		return h.o.Files.ScanOSTs(ctx, []layout.OSTIndex{ost}, func(file *heal.File) bool {
 			o, bytes := order{}, uint64(0)
-			for s := range stripesOf(&file.Layout) {
+			for s := range stripesAndShardsOf(&file.Layout) {
 				for _, c := range s.copies {
 					if c.OST == ost {
 						o[c.Stripe], bytes = nil, bytes+s.bytes(file)

@@ -396,6 +396,9 @@ func (h *Healer) checkWhole(ctx context.Context, f fid.FID) error {
 			return err
 		}
 	}
+	if !hasAllSets(&file.Layout, func(o layout.Copy) bool { return h.isSound(file, o) }) {
+		return errDamaged
+	}
 	return nil
 }
 

@@ -28,6 +28,8 @@ const (
 	passVerify
 	// passHistory makes what the snapshots have of the members equal, and changes no live byte (history.go).
 	passHistory
+	// passSet computes its last members from the first ones, which are other shards of their set (combine.go).
+	passSet
 )
 
 // errDamaged is the error for blocks that cannot be repaired or copied.
@@ -42,6 +44,9 @@ type pass struct {
 	file    *heal.File
 	fence   uint32
 	members []*member
+	// sources counts the members that a passSet reads. With compare it only reads the others too.
+	sources int
+	compare bool
 	// patience is how often the first range is tried again.
 	patience int
 	// advance, if not nil, is told the size of each range with data that is done.
@@ -74,6 +79,9 @@ func (h *Healer) newPass(kind passKind, file *heal.File, copies []layout.Copy) *
 }
 
 func (p *pass) writes(m *member) bool {
+	if p.kind == passSet {
+		return !p.compare && slices.Index(p.members, m) >= p.sources
+	}
 	return p.kind == passCompare || p.kind == passRepair || !inSync(m.Copy)
 }
 
@@ -140,7 +148,11 @@ func (p *pass) run(ctx context.Context) error {
 	if err := p.mend(ctx, first); err != nil {
 		return err
 	}
-	size, next := first.holds[0].state.Size, first.next()
+	return p.eachRange(ctx, first.next(), first.holds[0].state.Size, p.mend)
+}
+
+// eachRange runs fn on the ranges from next to size that are no holes, on several at once.
+func (p *pass) eachRange(ctx context.Context, next, size uint64, fn func(context.Context, *heldRange) error) error {
 	var mu sync.Mutex
 	claim := func(from uint64) uint64 {
 		mu.Lock()
@@ -153,7 +165,7 @@ func (p *pass) run(ctx context.Context) error {
 	for range min(uint64(p.pace.threads.Load()), size/rangeBytes) {
 		all.Go(func() error {
 			for r := (&heldRange{start: claim(0)}); r.start < size; r.start = claim(r.next()) {
-				if err := p.mend(ctx, r); err != nil {
+				if err := fn(ctx, r); err != nil {
 					return err
 				}
 			}

@@ -15,14 +15,17 @@ const (
 	stepTidy step = iota
 	stepAlign
 	stepRepair
+	stepThaw
 	stepCompare
+	stepReconstruct
 	stepCopy
+	stepEncode
 	stepSettle
 	stepCount
 )
 
 func (s step) String() string {
-	return [...]string{"tidy", "align", "repair", "compare", "copy", "settle"}[s]
+	return [...]string{"tidy", "align", "repair", "thaw", "compare", "reconstruct", "copy", "encode", "settle"}[s]
 }
 
 // order names the objects that are to leave their OSTs, each with the OSTs that it may go to; none stands for any.
@@ -38,6 +41,7 @@ type situation struct {
 	// damaged says that an OST lists the file as damaged. fence is the highest layout fence that has refused one of its clients.
 	damaged bool
 	fence   uint32
+	coding  coding
 }
 
 // transfer brings one copy into sync, which then replaces its mirror's other copy of the stripe.
@@ -50,11 +54,14 @@ type transfer struct {
 	// sources counts the copies that can be read. ordered says that only an order asks for the transfer.
 	sources int
 	ordered bool
+	// makesRoom says that the target may take of its OST's headroom, since larger objects go once it is filled.
+	makesRoom bool
 }
 
 // plan is the steps that a file needs and that are possible now.
 type plan struct {
-	needs     [stepCount]bool
+	needs [stepCount]bool
+	// transfers are those of the steps reconstruct and copy.
 	transfers []transfer
 }
 
@@ -71,10 +78,12 @@ func (x situation) plan() (p plan) {
 	if p.needs[stepTidy] {
 		return p
 	}
-	p.transfers = x.transfers()
-	p.needs[stepCopy] = len(p.transfers) > 0
+	copies, shards := x.transfers(), x.replacements()
+	p.transfers = slices.Concat(shards, copies)
+	p.needs[stepCopy], p.needs[stepReconstruct] = len(copies) > 0, len(shards) > 0
+	p.needs[stepThaw], p.needs[stepEncode] = x.toThaw() != nil, x.toEncode() != nil
 	reachable := true
-	for c := range l.Objects {
+	for c := range writableObjects(l) {
 		reachable = reachable && (!inSync(c) || x.osts[c.OST].ready)
 	}
 	p.needs[stepCompare] = x.doubted() && (reachable || !l.Unsettled)
@@ -84,7 +93,7 @@ func (x situation) plan() (p plan) {
 
 // lastUpset is when an OST with a copy in sync last started or evicted a writer.
 func (x situation) lastUpset() (at time.Time) {
-	for c := range x.file.Layout.Objects {
+	for c := range writableObjects(&x.file.Layout) {
 		if calm := x.osts[c.OST].calm; inSync(c) && calm.After(at) {
 			at = calm
 		}
@@ -98,6 +107,9 @@ func (x situation) doubted() bool {
 
 // tidy makes the changes to the file's layout that need no data, and reports whether there were any.
 func (x situation) tidy(l *layout.Layout) (changed bool) {
+	for i := range l.Components {
+		changed = tidySeal(&l.Components[i]) || changed
+	}
 	for s := range stripesOf(l) {
 		for i := range s.copies {
 			if c := &s.copies[i]; c.State == layout.Failed {
@@ -195,6 +207,9 @@ func (x situation) transfers() (list []transfer) {
 			}
 		}
 		list = append(list, found[:min(len(found), 1)]...)
+	}
+	if len(list) == 0 {
+		return x.spreadTransfers()
 	}
 	return list
 }

@@ -65,7 +65,7 @@ func (r reattachment) whole(l *layout.Layout) bool {
 			return false
 		}
 	}
-	return true
+	return hasAllSets(l, r.present)
 }
 
 // plan returns the file's new layout, and the orphans in it.
@@ -107,6 +107,9 @@ func (r reattachment) fill(l *layout.Layout) (taken []orphan) {
 
 // attach gives an orphan the place of a copy that is gone or older, and reports whether there is one.
 func (r reattachment) attach(c *layout.Component, o orphan) bool {
+	if c.Seal != nil {
+		return r.attachShard(c, o)
+	}
 	c.Expand()
 	s := stripe{c, o.index, c.Mirrors, c.CopiesOf(o.index)}
 	usable := s.filter(r.usable)

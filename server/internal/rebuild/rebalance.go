@@ -160,13 +160,13 @@ func (c *campaign) balanceFile(ctx context.Context, b balance, file *heal.File) 
 		ost       layout.OSTIndex
 	}
 	taken := map[slot]bool{} // A second stripe of a mirror on one OST would cost the file bandwidth.
-	for s := range stripesOf(&file.Layout) {
+	for s := range stripesAndShardsOf(&file.Layout) {
 		for _, o := range s.copies {
 			taken[slot{s.component.ID, o.Mirror, o.OST}] = true
 		}
 	}
 	v, moves, sizes, total := c.h.view.Load(), order{}, map[layout.Stripe]uint64{}, uint64(0)
-	for s := range stripesOf(&file.Layout) {
+	for s := range stripesAndShardsOf(&file.Layout) {
 		sources := v.sources(s)
 		c.mu.Lock()
 		slices.SortFunc(sources, func(x, y layout.Copy) int { return cmp.Compare(b.fill(y.OST, 0), b.fill(x.OST, 0)) })

@@ -18,12 +18,20 @@ import (
 
 // mayElect reports whether each stripe has a source, and every copy can be asked or has been given up.
 func (x situation) mayElect() bool {
+	awaited := func(c layout.Copy) bool {
+		o := x.osts[c.OST]
+		return !o.ready && !o.overdue && !(o.away && (o.deactivated || x.leaving(c)))
+	}
+	// A thaw has raised the fences of as many shards as a set has stripes, so it shows in one of any that many more than it has parity.
+	for _, s := range setsOf(&x.file.Layout) {
+		set := s.component.SetOf(s.index)
+		if countShards(s, awaited) > 0 && len(x.readable(s.component, set)) <= max(int(set.Parity), int(set.Data)-1) {
+			return false
+		}
+	}
 	for s := range stripesOf(&x.file.Layout) {
 		moving := slices.ContainsFunc(s.copies, func(c layout.Copy) bool { return c.State == layout.Syncing && x.osts[c.OST].ready })
-		if len(s.copies) > 1 && ((len(x.sources(s)) == 0 && !moving) || slices.ContainsFunc(s.copies, func(c layout.Copy) bool {
-			o := x.osts[c.OST]
-			return !o.ready && !o.overdue && !(o.away && (o.deactivated || x.leaving(c)))
-		})) {
+		if len(s.copies) > 1 && ((len(x.sources(s)) == 0 && !moving) || slices.ContainsFunc(s.copies, awaited)) {
 			return false
 		}
 	}
@@ -66,7 +74,8 @@ func (w work) elect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	mtimes, unfit, err := w.askCopies()
+	fences := map[layout.Stripe]uint32{}
+	mtimes, unfit, err := w.askCopies(fences)
 	if err != nil {
 		return err
 	}
@@ -78,6 +87,7 @@ func (w work) elect(ctx context.Context) error {
 			return errChanged
 		}
 		x.file.Spared = unfit.foreign
+		voidSeals(l, fences, unfit.foreign)
 		for s := range stripesOf(l) {
 			if err := unfit.exclude(s, mtimes, l.Gen); err != nil {
 				return err
@@ -93,8 +103,8 @@ func (w work) elect(ctx context.Context) error {
 	return err
 }
 
-// askCopies asks the OSTs that are ready about the file's copies, and returns the mtimes of the fit ones.
-func (w work) askCopies() (mtimes map[layout.Stripe]time.Time, unfit unfitCopies, err error) {
+// askCopies asks the OSTs that are ready about the file's copies, and returns the mtimes of the fit ones. It fills fences.
+func (w work) askCopies(fences map[layout.Stripe]uint32) (mtimes map[layout.Stripe]time.Time, unfit unfitCopies, err error) {
 	file := w.x.file
 	mtimes, unfit.unfinished = map[layout.Stripe]time.Time{}, map[layout.Stripe]time.Time{}
 	reachable := slices.DeleteFunc(slices.Collect(file.Layout.Objects), func(c layout.Copy) bool { return !w.x.osts[c.OST].ready })
@@ -106,6 +116,7 @@ func (w work) askCopies() (mtimes map[layout.Stripe]time.Time, unfit unfitCopies
 		if err != nil {
 			return nil, unfit, err
 		}
+		fences[m.Stripe] = state.Fence
 		mtime := time.Unix(state.MtimeSec, int64(state.MtimeNsec))
 		switch owner := (fid.FID{Seq: fid.Seq(state.OwnerSeq), OID: state.OwnerOid}); {
 		case state.Unfinished:

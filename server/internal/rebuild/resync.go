@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,6 +30,8 @@ func (h *Healer) serveMirror(ctx context.Context, f fid.FID, request *wirepb.Mir
 			reply, err = h.verify(ctx, f, request)
 		case wirepb.MirrorRequest_READ:
 			reply, err = h.readMirror(ctx, f, request)
+		case wirepb.MirrorRequest_THAW, wirepb.MirrorRequest_CUT:
+			reply, err = h.serveThaw(ctx, f, request)
 		default:
 			reply, err = h.resync(ctx, f, len(request.Cursor) == 0)
 		}
@@ -49,8 +52,9 @@ func (h *Healer) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.Mir
 		j = found
 		if first {
 			j.damaged, j.retry, j.relapse = true, [stepCount]backoff{}, backoff{}
+			j.heldBack = nil
 		}
-		j.requested = true
+		j.requested, j.codeUntil = true, time.Now().Add(5*replyTime)
 	})
 	for timeout := time.After(replyTime); ; {
 		h.mu.Lock()
@@ -68,7 +72,11 @@ func (h *Healer) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.Mir
 			stuck = stuck || p.needs[s]
 		}
 		if !pending && !stuck {
-			failure = h.whyDegraded(x)
+			failure = cmp.Or(h.whyDegraded(x), x.whyUncoded())
+		}
+		var closed <-chan time.Time
+		if errors.Is(failure, errWritten) && first { // A close is reported in the background, and nothing announces it here.
+			pending, closed = true, time.After(busyTick/10)
 		}
 		if !pending && (failure == nil || !x.expectsOST()) {
 			if failure != nil {
@@ -78,6 +86,8 @@ func (h *Healer) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.Mir
 		}
 		select {
 		case <-reviewed:
+		case <-closed:
+			h.consider(f, nil)
 		case <-timeout:
 			reply.Cursor = []byte{1}
 			return reply, nil
@@ -103,6 +113,35 @@ func (h *Healer) whyDegraded(x situation) error {
 			}
 		}
 		return x.obstacle(s)
+	}
+	for s := range shardsOf(&x.file.Layout) {
+		o, present := s.component.ShardAt(s.index)
+		if ost := x.osts[o.OST]; present && ost.away && !ost.overdue {
+			return fmt.Errorf("%s is down: start it, or run lctl drain %[1]s to make its objects elsewhere now", h.link(o.OST).Name())
+		} else if !present || ost.away {
+			return x.obstacle(s)
+		}
+	}
+	return nil
+}
+
+var errWritten = errors.New("it stays mirrored while it is open for writing")
+
+// whyUncoded says why a file without steps has a component that awaits coding; nil if it has none.
+func (x situation) whyUncoded() error {
+	for i := range x.file.Layout.Components {
+		switch c := &x.file.Layout.Components[i]; {
+		case !c.AwaitsCoding():
+		case !x.carries(c):
+			return fmt.Errorf("it stays mirrored, because its erasure code %v needs %d failure domains, and %d have an OST for it",
+				c.Code, c.Code.Domains(), x.countDomains(c, isActive))
+		case x.file.Writers:
+			return errWritten
+		case slices.Contains(x.coding.heldBack, c.ID):
+			return heldBackError{c.ID}
+		default:
+			return errors.New("it stays mirrored, because an OST with one of its copies is down, or too few have room for parity")
+		}
 	}
 	return nil
 }

@@ -59,8 +59,12 @@ func (h *Healer) readMirror(ctx context.Context, f fid.FID, request *wirepb.Mirr
 	return &s.reply, err
 }
 
-// copyOf returns the mirror's copy of a stripe, and whether it can be read. A component without mirrors belongs to all.
+// copyOf returns the mirror's copy of a stripe, and whether it can be read. A component without mirrors, or a coded one, belongs to all.
 func (s *salvage) copyOf(c *layout.Component, index layout.StripeIndex) (best layout.Copy, readable bool) {
+	if c.Coded() {
+		best, readable = c.ShardAt(index)
+		return best, readable && s.view.osts[best.OST].ready
+	}
 	for o := range c.Objects {
 		if o.Index != index || (o.Mirror != s.mirror && len(c.Mirrors) > 1) {
 			continue
@@ -77,6 +81,11 @@ func (s *salvage) size() (uint64, error) {
 	_, size, err := s.h.o.Files.ReadDoM(s.file.FID, nil, 0)
 	if err != nil {
 		return 0, err
+	}
+	for st := range shardsOf(&s.file.Layout) {
+		if c := st.component; !c.IsParity(st.index) {
+			size = max(size, c.FileSize(st.index, c.LengthAt(st.index)))
+		}
 	}
 	for st := range stripesOf(&s.file.Layout) {
 		state := objectState{missing: true}

@@ -27,7 +27,7 @@ func (h *Healer) settle() {
 	for _, j := range jobs {
 		if file, err := h.o.Files.File(j.fid); err == nil && !file.Writers && h.maySettle(file) {
 			files = append(files, file)
-			for c := range file.Layout.Objects {
+			for c := range writableObjects(&file.Layout) {
 				if inSync(c) || c.State == layout.Syncing && h.view.Load().osts[c.OST].ready { // It may be in sync by the end.
 					commits[c.OST] = nil
 				}
@@ -37,7 +37,7 @@ func (h *Healer) settle() {
 	h.commitAll(commits)
 	for _, file := range files {
 		var err error
-		for c := range file.Layout.Objects {
+		for c := range writableObjects(&file.Layout) {
 			if c.State != layout.Stale {
 				err = cmp.Or(err, commits[c.OST])
 			}

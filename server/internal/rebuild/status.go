@@ -24,12 +24,16 @@ const (
 	namedMax = 5
 )
 
-type counters struct{ copied, relayed, repaired, compared, settled, failed *stats.Counter }
+type counters struct {
+	copied, relayed, repaired, compared, settled, failed *stats.Counter
+	computed, encoded, thawed, parityScrubs              *stats.Counter
+}
 
 func (h *Healer) delay() time.Duration { return time.Duration(h.delaySec.Load()) * time.Second }
 
 func (h *Healer) register() {
-	r, base := h.o.Stats, "lod."+stats.Element(h.o.Name)+"-mdtlov.rebuild_"
+	r, lod := h.o.Stats, "lod."+stats.Element(h.o.Name)+"-mdtlov."
+	base := lod + "rebuild_"
 	h.counters = counters{
 		copied:   r.Counter(base+"bytes_copied", "Bytes that the mover has sent from one copy to another."),
 		relayed:  r.Counter(base+"bytes_relayed", "The part of rebuild_bytes_copied that has passed through the MDS."),
@@ -37,9 +41,14 @@ func (h *Healer) register() {
 		compared: r.Counter(base+"files_compared", "Files whose copies were compared after an eviction or a restart."),
 		settled:  r.Counter(base+"files_settled", "Files whose copies were known to be equal and on disk after their last writer."),
 		failed:   r.Counter(base+"retries", "Attempts to heal or move a file that have failed."),
+
+		computed:     r.Counter(lod+"ec_bytes_computed", "Bytes of parity and of lost objects that were computed from other objects."),
+		encoded:      r.Counter(lod+"ec_components_coded", "Components whose mirrors were replaced by parity."),
+		thawed:       r.Counter(lod+"ec_components_thawed", "Coded components that were turned back into mirrors for a writer."),
+		parityScrubs: r.Counter(lod+"ec_scrubs", "Passes that have checked the parity of all coded files."),
 	}
 	number := func(name, help string, value *atomic.Int64, least, most int64) {
-		r.Param(base+name, help, func() string { return strconv.FormatInt(value.Load(), 10) }, func(text string) error {
+		r.Param(lod+name, help, func() string { return strconv.FormatInt(value.Load(), 10) }, func(text string) error {
 			n, err := strconv.ParseInt(text, 10, 64)
 			if err != nil || n < least || n > most {
 				return status.Errorf(status.Invalid, "%q is not a number from %d to %d", text, least, most)
@@ -51,11 +60,13 @@ func (h *Healer) register() {
 		})
 	}
 	h.delaySec.Store(defaultDelaySec)
-	number("delay", "Seconds for which an OST may be down before its copies are made anew elsewhere.", &h.delaySec, 0, math.MaxInt32)
-	number("rate_mb", "MiB per second that the mover copies at most. 0: no fixed bound, but it yields to applications.", &h.pace.rateMB, 0, 1<<20)
-	number("threads", "Ranges of 4 MiB that the mover copies at once from or to each OST, and through the MDS.", &h.pace.threads, 1, 32)
+	number("rebuild_delay", "Seconds for which an OST may be down before its copies are made anew elsewhere.", &h.delaySec, 0, math.MaxInt32)
+	number("rebuild_rate_mb", "MiB per second that the mover copies at most. 0: no fixed bound, but it yields to applications.", &h.pace.rateMB, 0, 1<<20)
+	number("rebuild_threads", "Ranges of 4 MiB that the mover copies at once from or to each OST, and through the MDS.", &h.pace.threads, 1, 32)
 	h.direct.Store(1)
-	number("direct", "1: OSTs copy from each other where they can. 0: all data passes through the MDS.", &h.direct, 0, 1)
+	number("rebuild_direct", "1: OSTs copy from each other where they can. 0: all data passes through the MDS.", &h.direct, 0, 1)
+	h.cold.delaySec.Store(defaultCodeDelaySec)
+	number("ec_delay", "Seconds without a writer after which a file with an erasure code is coded.", &h.cold.delaySec, 0, math.MaxInt32)
 	r.Text(base+"status", "The state of all files' copies, as JSON.", func() string {
 		text, _ := json.Marshal(h.Status()) // It is plain data.
 		return string(text)
@@ -68,6 +79,7 @@ func (h *Healer) Status() redundancy.Status {
 	s := redundancy.Status{
 		Counted:       c.fits(v),
 		DefaultCopies: h.o.DefaultCopies(),
+		Coding:        h.codingStatus(v, c),
 		Progress:      h.rebuild.read(),
 		Away:          []redundancy.AwayOST{},
 		Moves:         []redundancy.Move{},
@@ -236,6 +248,10 @@ func (h *Healer) countLocked(j *job, p plan) {
 func (h *Healer) advance(j *job, bytes uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if t := j.thaw; t != nil && j.step == stepThaw {
+		n := min(bytes, t.bytesLeft)
+		t.bytesDone, t.bytesLeft = t.bytesDone+n, t.bytesLeft-n
+	}
 	if n := min(bytes, j.bytesLeft); n > 0 {
 		j.bytesDone, j.bytesLeft = j.bytesDone+n, j.bytesLeft-n
 		h.rebuild.finish(0, n)

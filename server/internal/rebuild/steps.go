@@ -21,7 +21,8 @@ type work struct {
 	x situation
 	// failures counts the runs before it that have failed.
 	failures int
-	advance  func(bytes uint64)
+	// advance is told of bytes that are done, and expect of those that a thaw begins with.
+	advance, expect func(bytes uint64)
 }
 
 func (w work) run(ctx context.Context, s step) (err error) {
@@ -36,6 +37,12 @@ func (w work) run(ctx context.Context, s step) (err error) {
 		err = w.compare(ctx)
 	case stepCopy:
 		err = w.copy(ctx)
+	case stepThaw:
+		err = w.thaw(ctx)
+	case stepReconstruct:
+		err = w.reconstruct(ctx)
+	case stepEncode:
+		err = w.encode(ctx)
 	}
 	if missing, ok := errors.AsType[missingError](err); ok {
 		return cmp.Or(w.dropMissing(ctx, missing), err)
@@ -80,8 +87,11 @@ func (w work) dropMissing(ctx context.Context, missing missingError) error {
 		return err
 	}
 	component, lost := file.Layout.FindCopy(missing.object)
-	if lost == nil {
+	if lost == nil || component.Seal != nil && !inSync(*lost) { // The step tidy drops the second.
 		return nil
+	}
+	if component.Coded() {
+		return w.markLost(ctx, missing)
 	}
 	for _, c := range w.x.sources(stripe{component: component, index: lost.Index, copies: component.CopiesOf(lost.Index)}) {
 		witness := w.newPass(passVerify, file, []layout.Copy{c})
@@ -129,7 +139,11 @@ func (w work) repair(ctx context.Context) (failure error) {
 		}
 		w.noteRepairs(p)
 	}
-	return failure
+	err := w.repairShards(ctx)
+	if _, missing := errors.AsType[missingError](err); missing {
+		return err
+	}
+	return cmp.Or(failure, err)
 }
 
 // repairHistory mends what snapshots have of the copies of a stripe.
@@ -226,6 +240,11 @@ func (w work) compare(ctx context.Context) error {
 	}
 	if _, err := w.confirm(passes); err != nil {
 		return err
+	}
+	if w.x.file.Compare { // A writer reports a shard that it cannot read in this way.
+		if err := w.repairShards(ctx); err != nil && !errors.Is(err, errDamaged) {
+			return err
+		}
 	}
 	w.counters.compared.Inc()
 	_, err = w.o.Files.Compared(ctx, file)

@@ -30,7 +30,7 @@ func (p *pass) canFetch() bool {
 			return false
 		}
 		for _, from := range p.members {
-			if p.writes(to) && to.link.avoids(from.OST) {
+			if (p.writes(to) || p.compare) && to.link.avoids(from.OST) {
 				return false
 			}
 		}
@@ -45,14 +45,7 @@ func (p *pass) fetch(from, to hold, ext extent.Extent, file *heal.File) (int, er
 	}
 	reply, err := to.heal(&wirepb.HealRequest{
 		Verb: wirepb.HealRequest_FETCH, Hold: to.number, Start: ext.Start, End: ext.End, Uid: file.UID, Gid: file.GID, Project: file.ProjID,
-		Source: &wirepb.FetchSource{
-			Target: []byte(from.link.Name()),
-			Object: &wirepb.Object{
-				Group: from.object.Group, Id: from.object.Id, OwnerSeq: from.object.OwnerSeq, OwnerOid: from.object.OwnerOid,
-				Stripe: from.object.Stripe, Capability: from.state.Capability,
-			},
-			Hold: from.number,
-		},
+		Source: from.asSource(),
 	})
 	if err != nil {
 		return 0, err
@@ -60,12 +53,29 @@ func (p *pass) fetch(from, to hold, ext extent.Extent, file *heal.File) (int, er
 	if len(reply.FetchError) == 0 {
 		return int(reply.Fetched), nil
 	}
+	p.noteUnreachable(from, to, reply)
+	return 0, errNotFetched
+}
+
+// asSource names a shared hold to another OST.
+func (h hold) asSource() *wirepb.FetchSource {
+	return &wirepb.FetchSource{
+		Target: []byte(h.link.Name()),
+		Object: &wirepb.Object{
+			Group: h.object.Group, Id: h.object.Id, OwnerSeq: h.object.OwnerSeq, OwnerOid: h.object.OwnerOid,
+			Stripe: h.object.Stripe, Capability: h.state.Capability,
+		},
+		Hold: h.number,
+	}
+}
+
+// noteUnreachable has the MDS relay between two OSTs for a while, if the reply says that one has not reached the other.
+func (p *pass) noteUnreachable(from, to hold, reply *wirepb.HealReply) {
 	if reply.Unreachable && to.link.avoid(from.OST) {
 		p.h.o.Log.Warn("an OST cannot reach another, or gets its bytes too slowly, so the MDS relays their copies",
 			"target", to.link.Name(), "source", from.link.Name(),
 			"err", string(reply.FetchError))
 	}
-	return 0, errNotFetched
 }
 
 // relay reads ext from one OST and writes it to another, and returns how many bytes those were.

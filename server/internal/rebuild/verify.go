@@ -42,8 +42,12 @@ func (h *Healer) verify(ctx context.Context, f fid.FID, request *wirepb.MirrorRe
 			return nil, err
 		}
 		stripes := slices.DeleteFunc(slices.Collect(stripesOf(&file.Layout)), func(s stripe) bool { return len(s.component.Copies) == 0 })
+		stripes = append(stripes, setsOf(&file.Layout)...)
 		reply.BytesDone, reply.BytesLeft = at.progress(file, stripes)
 		if int(at.Stripe) >= len(stripes) {
+			if repairs {
+				h.mismatches.forget(f)
+			}
 			return reply, nil
 		}
 		if time.Now().After(deadline) || len(reply.Differences) > 0 {
@@ -51,13 +55,11 @@ func (h *Healer) verify(ctx context.Context, f fid.FID, request *wirepb.MirrorRe
 			return reply, err
 		}
 		var next uint64
-		s := stripes[at.Stripe]
-		if v := h.view.Load(); repairs && len(v.sources(s)) > 0 { // A copy that is away is no reason to leave the others.
-			s.copies = s.filter(func(c layout.Copy) bool { return !v.osts[c.OST].away })
-		}
-		reply.Differences, next, err = h.verifyRange(ctx, file, s, at.Offset)
-		if repairs && slices.ContainsFunc(reply.Differences, func(d *wirepb.MirrorDifference) bool { return !d.Damaged }) {
-			err = h.reconcile(ctx, file, s, request.Mirrors)
+		if s := stripes[at.Stripe]; s.component.Coded() {
+			k := setCheck{h: h, file: file, c: s.component, set: s.component.SetOf(s.index), byUser: true, rewrites: repairs}
+			reply.Differences, next, err = k.verifyRange(ctx, at.Offset)
+		} else {
+			reply.Differences, next, err = h.verifyMirrors(ctx, file, s, at.Offset, request)
 		}
 		switch {
 		case errors.Is(err, errChanged), errors.Is(err, errUpset):
@@ -75,6 +77,21 @@ func (h *Healer) verify(ctx context.Context, f fid.FID, request *wirepb.MirrorRe
 		}
 	}
 	return nil, ctx.Err()
+}
+
+// verifyMirrors is verifyRange, after which a REPAIR makes the outdated copies stale.
+func (h *Healer) verifyMirrors(
+	ctx context.Context, file *heal.File, s stripe, start uint64, request *wirepb.MirrorRequest,
+) (found []*wirepb.MirrorDifference, next uint64, err error) {
+	repairs := request.Verb == wirepb.MirrorRequest_REPAIR
+	if v := h.view.Load(); repairs && len(v.sources(s)) > 0 { // A copy that is away is no reason to leave the others.
+		s.copies = s.filter(func(c layout.Copy) bool { return !v.osts[c.OST].away })
+	}
+	found, next, err = h.verifyRange(ctx, file, s, start)
+	if repairs && slices.ContainsFunc(found, func(d *wirepb.MirrorDifference) bool { return !d.Damaged }) {
+		err = h.reconcile(ctx, file, s, request.Mirrors)
+	}
+	return found, next, err
 }
 
 func (at position) progress(file *heal.File, stripes []stripe) (done, left uint64) {

@@ -27,6 +27,7 @@ type ostState struct {
 	open, full bool
 	// tight says that it has no room for new copies beside its headroom.
 	tight bool
+	room  roomLevel
 	// started is when its process started, and calm the later of that and its last eviction of a writer; both on the MDT's clock.
 	started, calm time.Time
 }
@@ -42,7 +43,7 @@ func (v *view) equal(w *view, key func(ostState) ostState) bool {
 	return maps.EqualFunc(v.osts, w.osts, func(a, b ostState) bool { return key(a) == key(b) }) && maps.EqualFunc(v.pools, w.pools, slices.Equal)
 }
 
-// stripe is one stripe of a file, mirrored or not.
+// stripe is one stripe of a file, mirrored or not, or one shard of a coded component (shardsOf).
 type stripe struct {
 	component *layout.Component
 	index     layout.StripeIndex
@@ -50,11 +51,15 @@ type stripe struct {
 	copies    []layout.Copy
 }
 
-// stripesOf iterates over the stripes that have objects. Each is valid until the next, and the caller may change the layout's copies in between.
+// stripesOf iterates over the stripes that have objects and are not coded. Each is valid until the next, and the caller may change the
+// layout's copies in between.
 func stripesOf(l *layout.Layout) iter.Seq[stripe] {
 	return func(yield func(stripe) bool) {
 		for i := range l.Components {
 			c := &l.Components[i]
+			if c.Coded() {
+				continue
+			}
 			for k, primary := range c.Stripes {
 				s := stripe{component: c, index: layout.StripeIndex(k), mirrors: c.Mirrors}
 				s.copies = c.CopiesOf(s.index)
@@ -69,7 +74,25 @@ func stripesOf(l *layout.Layout) iter.Seq[stripe] {
 	}
 }
 
-func (s stripe) primary() layout.Stripe { return s.component.Stripes[s.index] }
+// writableObjects iterates over the objects of the components that are not coded.
+func writableObjects(l *layout.Layout) iter.Seq[layout.Copy] {
+	return func(yield func(layout.Copy) bool) {
+		for i := range l.Components {
+			for o := range l.Components[i].Objects {
+				if !l.Components[i].Coded() && !yield(o) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (s stripe) primary() layout.Stripe {
+	if s.component.IsParity(s.index) {
+		return s.copies[0].Stripe
+	}
+	return s.component.Stripes[s.index]
+}
 
 func (s stripe) filter(keep func(layout.Copy) bool) (list []layout.Copy) {
 	for _, c := range s.copies {
@@ -86,6 +109,9 @@ func (s stripe) ofMirror(id uint16) []layout.Copy {
 
 // bytes estimates the data in one of the stripe's objects, from the file's last reported size.
 func (s stripe) bytes(file *heal.File) uint64 {
+	if s.component.Coded() {
+		return s.component.BlocksAt(s.index) * 512
+	}
 	return min(s.component.ObjectExtent(s.index, extent.Extent{End: file.Size}).Len(), file.Blocks*512)
 }
 
@@ -129,6 +155,9 @@ func (v *view) suits(s stripe, m layout.Mirror, ost layout.OSTIndex) bool {
 
 // places lists the OSTs that takes accepts, in order.
 func (v *view) places(s stripe, m layout.Mirror) (list []layout.OSTIndex) {
+	if s.component.Coded() {
+		return v.replacementPlaces(s)
+	}
 	for ost := range v.osts {
 		if v.takes(s, m, ost) {
 			list = append(list, ost)

@@ -1,0 +1,190 @@
+package rebuild
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/internal/redundancy"
+)
+
+// This file counts the files with an erasure code.
+
+// codeInPool is what decides whether failure domains can carry a component.
+type codeInPool struct {
+	code layout.Code
+	pool string
+}
+
+func (k codeInPool) component() *layout.Component {
+	return &layout.Component{Code: k.code, Pool: k.pool}
+}
+
+// codeCounts is the part of a census that is about codes. It is guarded by census.mu.
+type codeCounts struct {
+	coded, waiting int64
+	// waitingBy counts a waiting file under its last component that waits.
+	waitingBy map[codeInPool]int64
+}
+
+func (c *codeCounts) add(l *layout.Layout, n int64) {
+	var waiting *layout.Component
+	coded := false
+	for i := range l.Components {
+		component := &l.Components[i]
+		coded = coded || component.Coded()
+		if component.AwaitsCoding() {
+			waiting = component
+		}
+	}
+	if coded {
+		c.coded += n
+	}
+	if waiting != nil {
+		c.waiting += n
+		c.waitingBy[codeInPool{waiting.Code, waiting.Pool}] += n
+	}
+}
+
+// setCount is how a set fares. It counts as so many copies, on so many hosts, that it survives the loss of all but one.
+type setCount struct {
+	copies, hosts int
+	// unplaced says that a shard is unusable, and has no OST to go to. noDomain says that room is not all that it lacks.
+	degraded, unplaced, noDomain bool
+}
+
+// addSetLocked counts the objects of one set of a coded component.
+func (c *census) addSetLocked(component *layout.Component, set layout.Set, n int64) (count setCount) {
+	hosts, domains := make([]string, 0, layout.MaxShards), make([]string, 0, layout.MaxShards)
+	for shard := range set.Domains() {
+		o, ok := component.ShardAt(set.Index(shard))
+		if !ok {
+			continue
+		}
+		c.objects[o.OST] += n
+		if at := c.view.osts[o.OST]; at.up {
+			hosts, domains = append(hosts, at.Host), append(domains, at.Domain)
+		} else {
+			c.copies[o.OST] += n
+		}
+	}
+	for shard := range set.Domains() { // All that share a domain count, since a shape has no order of shards.
+		if o, ok := component.ShardAt(set.Index(shard)); ok && c.view.osts[o.OST].up && occurrences(domains, c.view.osts[o.OST].Domain) > 1 {
+			c.crowded[o.OST] += n
+		}
+	}
+	spare, lacking := len(hosts)-int(set.Data), set.Domains()-len(hosts)
+	if spare < 0 {
+		return setCount{degraded: true}
+	}
+	count = setCount{copies: spare + 1, hosts: spareHosts(hosts, spare) + 1, degraded: lacking > 0}
+	if count.degraded {
+		free := func(o ostState) bool { return !slices.Contains(domains, o.Domain) }
+		count.unplaced = c.view.countDomains(component, func(o ostState) bool { return free(o) && o.open && !o.tight }) < lacking
+		count.noDomain = c.view.countDomains(component, func(o ostState) bool { return free(o) && isActive(o) }) < lacking
+	}
+	return count
+}
+
+func occurrences(list []string, name string) (n int) {
+	for _, other := range list {
+		if other == name {
+			n++
+		}
+	}
+	return n
+}
+
+// spareHosts is how many hosts may fail, whichever they are, if so many of the shards on hosts may.
+func spareHosts(hosts []string, spare int) (failed int) {
+	shards := make([]int, 0, layout.MaxShards)
+	for i, host := range hosts {
+		if slices.Index(hosts, host) == i {
+			shards = append(shards, occurrences(hosts, host))
+		}
+	}
+	slices.Sort(shards)
+	for _, n := range slices.Backward(shards) {
+		if spare -= n; spare >= 0 {
+			failed++
+		}
+	}
+	return failed
+}
+
+// hasCodes reports whether any file with objects has a code. c may be nil.
+func (c *census) hasCodes() bool {
+	if c == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.codes.coded+c.codes.waiting > 0
+}
+
+// waitingCodes returns the numbers of waiting files. c may be nil.
+func (c *census) waitingCodes() map[codeInPool]int64 {
+	waiting := map[codeInPool]int64{}
+	if c == nil {
+		return waiting
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for key, files := range c.codes.waitingBy {
+		if files > 0 {
+			waiting[key] = files
+		}
+	}
+	return waiting
+}
+
+// hurries reports whether files are waiting whose OSTs are short of room. c may be nil.
+func (c *census) hurries(v *view) bool {
+	for key := range c.waitingCodes() {
+		if v.carries(key.component()) && v.lacksRoom(key.component(), roomShort) {
+			return true
+		}
+	}
+	return false
+}
+
+// codingStatus is the part of Status that is about codes. c may be nil.
+func (h *Healer) codingStatus(v *view, c *census) (s redundancy.Coding) {
+	if code := h.o.DefaultCode(); !code.IsZero() {
+		s.Default, s.DefaultMirrors, s.DefaultDomains = code.String(), int(code.Parity)+1, code.Domains()
+	}
+	if !c.hasCodes() {
+		return s
+	}
+	c.mu.Lock()
+	s.CodedFiles, s.WaitingFiles = unsigned(c.codes.coded), unsigned(c.codes.waiting)
+	c.mu.Unlock()
+	s.SavedBytes, s.Paused = h.cold.saved.Load(), h.cold.paused.Load() && s.WaitingFiles > 0
+	s.Hurried = !s.Paused && c.hurries(v)
+	for key, files := range c.waitingCodes() {
+		if has := v.countDomains(key.component(), isActive); has < key.code.Domains() && !v.expectsOST() {
+			s.Unfit = append(s.Unfit, redundancy.UnfitCode{Code: key.code.String(), Pool: key.pool, Files: uint64(files), Needs: key.code.Domains(), Has: has})
+		}
+	}
+	slices.SortFunc(s.Unfit, func(a, b redundancy.UnfitCode) int {
+		return cmp.Or(cmp.Compare(a.Code, b.Code), cmp.Compare(a.Pool, b.Pool))
+	})
+	s.MismatchFiles, s.Mismatches = h.mismatches.summary()
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for j := range h.thawing {
+		if t := j.thaw; h.jobs[j.fid] != j || len(t.wanted(time.Now())) == 0 {
+			delete(h.thawing, j)
+		} else if len(s.Thaws) < thawsListed {
+			seconds := int64(time.Since(t.began).Seconds())
+			s.Thaws = append(s.Thaws, redundancy.Thaw{File: t.name, BytesDone: t.bytesDone, BytesLeft: t.bytesLeft, Seconds: seconds})
+		}
+	}
+	slices.SortFunc(s.Thaws, func(a, b redundancy.Thaw) int { return cmp.Compare(a.File, b.File) })
+	return s
+}
+
+// thawsListed bounds the thaws of a status.
+const thawsListed = 100

@@ -1,0 +1,166 @@
+package rebuild
+
+import (
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/internal/heal"
+	"github.com/strakefs/strake/server/osp"
+)
+
+// This file finds the files that are due to be coded, and holds writers back while coding makes room for them.
+
+const (
+	defaultCodeDelaySec = 24 * 60 * 60
+	// codingAhead is how many files are queued to be coded at a time.
+	codingAhead = 64
+	// rewalkEvery is how often the cold queue is walked from its head, for the files that could not be coded before.
+	rewalkEvery = 10 * time.Minute
+	// recentWriters is how many files are remembered that have got mirrors while room was scarce.
+	recentWriters = 16
+)
+
+// roomLevel says how urgent coding is for an OST.
+type roomLevel uint8
+
+const (
+	roomAmple roomLevel = iota
+	// roomShort has files coded before ec_delay has passed.
+	roomShort
+	// roomScarce also has new components wait for that.
+	roomScarce
+)
+
+// roomOf is short with less than a fifth of the space free, and scarce with less than a tenth. An OST tells its space only every few seconds, so
+// it is scarce too if writers could fill it meanwhile, unless it is still half empty.
+func roomOf(s osp.Space) roomLevel {
+	const fillsAtOnce = 2 << 30
+	usable := s.TotalBytes - min(s.FreeBytes, s.TotalBytes) + s.AvailBytes
+	switch {
+	case s.AvailBytes < max(usable/10, min(usable/2, fillsAtOnce)):
+		return roomScarce
+	case s.AvailBytes < usable/5:
+		return roomShort
+	}
+	return roomAmple
+}
+
+// coldQueue is the healer's place in the MDT's cold queue.
+type coldQueue struct {
+	delaySec atomic.Int64
+	// paused is Files.OldWriters of a moment ago, and saved Files.SavedBytes. walking says that files in the queue may be due.
+	paused, walking atomic.Bool
+	saved           atomic.Uint64
+
+	// These belong to walkCold. The walk began at a time and under some conditions, and has come to a file.
+	began      time.Time
+	conditions walkConditions
+	at         heal.ColdFile
+
+	mu     sync.Mutex
+	recent []fid.FID // guarded by mu
+}
+
+// walkConditions is what a walk over the cold queue depends on.
+type walkConditions struct {
+	view      *view
+	snapshots int
+	oldest    fid.Epoch
+	paused    bool
+}
+
+func (h *Healer) codingLocked(j *job) coding {
+	return coding{
+		automatic: !h.cold.paused.Load(), coldBefore: h.o.Files.Now() - h.cold.delaySec.Load(),
+		requested: j.codeUntil.After(time.Now()), thawed: j.thawed, heldBack: j.heldBack, thaw: j.thaw.wanted(time.Now()),
+	}
+}
+
+// walkCold has the files of the cold queue looked at that may be due, the oldest first.
+func (h *Healer) walkCold() {
+	q, v := &h.cold, h.view.Load()
+	if !h.census.Load().hasCodes() {
+		h.forgetUncoded()
+		q.saved.Store(0)
+		q.walking.Store(false)
+		return
+	}
+	if saved, err := h.o.Files.SavedBytes(); err == nil {
+		q.saved.Store(saved)
+	}
+	q.paused.Store(h.o.Files.OldWriters())
+	h.forgetUncoded()
+	epochs := h.o.Epochs()
+	now := walkConditions{view: v, snapshots: len(epochs), paused: q.paused.Load()}
+	if len(epochs) > 0 {
+		now.oldest = epochs[0]
+	}
+	if now != q.conditions || time.Since(q.began) > rewalkEvery {
+		q.conditions, q.began, q.at = now, time.Now(), heal.ColdFile{}
+	}
+	until := h.o.Files.Now() - q.delaySec.Load()
+	if h.census.Load().hurries(v) {
+		until = math.MaxInt64
+	}
+	q.walking.Store(!now.paused && h.considerCold(until))
+}
+
+// considerCold goes on with the walk as far as there is room for jobs, and reports whether files are left that have been cold since a time.
+func (h *Healer) considerCold(until int64) (more bool) {
+	q := &h.cold
+	// A file that is being settled gets its time a moment before it enters the queue. So the newest ones are looked at again.
+	recent := heal.ColdFile{Since: h.o.Files.Now() - 2}
+	defer func() {
+		if q.at.Since >= recent.Since {
+			q.at = recent
+		}
+	}()
+	for h.ctx.Err() == nil {
+		room := codingAhead - h.codingJobs()
+		if room <= 0 {
+			return true
+		}
+		files, err := h.o.Files.ColdFiles(q.at, room)
+		if err != nil || len(files) == 0 { // The index is being built, and that has its own log.
+			return false
+		}
+		for _, file := range files {
+			if file.Since > until {
+				return false
+			}
+			h.consider(file.FID, nil)
+			q.at = file
+		}
+	}
+	return false
+}
+
+// codingJobs counts the files that are being coded, or wait for a worker to do it.
+func (h *Healer) codingJobs() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.working[laneEncode] + len(h.lanes[laneEncode])
+}
+
+// codingLags is heal.Hooks.CodingLags.
+func (h *Healer) codingLags(f fid.FID, c *layout.Component) bool {
+	q := &h.cold
+	if v := h.refresh(); q.paused.Load() || !v.carries(c) || !v.lacksRoom(c, roomScarce) {
+		return false
+	}
+	q.mu.Lock()
+	if !slices.Contains(q.recent, f) {
+		q.recent = append(q.recent[len(q.recent)/recentWriters:], f)
+	}
+	recent := slices.Clone(q.recent)
+	q.mu.Unlock()
+	for _, written := range recent { // Nothing announces that a writer has left, or has gone on to the next component.
+		h.consider(written, nil)
+	}
+	return q.walking.Load() || h.codingJobs() > 0
+}
