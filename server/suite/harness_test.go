@@ -83,6 +83,7 @@ func size[T any](small, big T) T {
 // clusterOptions says what cluster a test wants.
 type clusterOptions struct {
 	osts    int               // number of OSTs, default 2; in layouts of several processes spread over two OSS
+	servers int               // number of OSS in layout processes, each then a failure domain with one OST; default 2
 	clients int               // number of client mounts, default 1; each further one is a process of its own
 	mount   string            // value of -o, may be empty
 	env     []string          // added to every node's environment
@@ -106,17 +107,18 @@ type clusterOptions struct {
 
 // cluster is one file system that runs in processes of its own.
 type cluster struct {
-	layout string
-	base   string // temporary folder: data, logs and the mount point
-	mnt    string // the first mount, or STRAKE_SUITE_DIR
-	plain  bool   // mnt is a plain folder, no node runs
-	tls    bool   // its nodes have certificates
-	tools  string // the binary whose lfs and lctl are run, default strakeBinary
-	osts   int
-	mgs    string                    // HOST:PORT of the MGS, empty in layout all
-	nodes  []*node                   // in order of start: servers first, client last
-	disks  map[string]*forgetfs.Disk // by node name and number of the folder: mds-0, oss0-0
-	net    *network                  // of layout networks
+	layout  string
+	base    string // temporary folder: data, logs and the mount point
+	mnt     string // the first mount, or STRAKE_SUITE_DIR
+	plain   bool   // mnt is a plain folder, no node runs
+	tls     bool   // its nodes have certificates
+	tools   string // the binary whose lfs and lctl are run, default strakeBinary
+	osts    int
+	servers int                       // that run OSTs
+	mgs     string                    // HOST:PORT of the MGS, empty in layout all
+	nodes   []*node                   // in order of start: servers first, client last
+	disks   map[string]*forgetfs.Disk // by node name and number of the folder: mds-0, oss0-0
+	net     *network                  // of layout networks
 
 	replicated bool // the MDT has several replicas
 }
@@ -394,7 +396,7 @@ func startCluster(layout string, opts clusterOptions) (*cluster, error) {
 	if err := os.Chmod(base, 0o755); err != nil { // other users must reach the mount
 		return nil, err
 	}
-	c := &cluster{layout: layout, base: base, mnt: filepath.Join(base, "mnt"), osts: opts.osts}
+	c := &cluster{layout: layout, base: base, mnt: filepath.Join(base, "mnt"), osts: max(opts.osts, opts.servers), servers: max(opts.servers, 2)}
 	if opts.empty {
 		if layout == layoutNetworks {
 			c.net, err = newNetwork(opts.spares, 1)
@@ -496,8 +498,9 @@ func (c *cluster) addClients(bin string, opts clusterOptions) error {
 
 // addProcesses describes one MDS, two OSS and one client; hosts are the addresses of the servers.
 func (c *cluster) addProcesses(bin string, opts clusterOptions, hosts [3]string) error {
-	var listen, web [3]string
-	for i, host := range hosts {
+	listen, web := make([]string, 1+c.servers), make([]string, 1+c.servers)
+	for i := range listen {
+		host := hosts[min(i, len(hosts)-1)]
 		var err error
 		if c.net != nil {
 			listen[i] = net.JoinHostPort(host, "9880") // a network of its own: every port is free
@@ -518,8 +521,11 @@ func (c *cluster) addProcesses(bin string, opts clusterOptions, hosts [3]string)
 	}
 	c.add("mds", web[0], opts, slices.Concat([]string{bin, "--role=mds", "--data", mdt, "--listen", listen[0],
 		"--http", web[0]}, common), mdt)
-	for i := range 2 {
+	for i := range c.servers {
 		args := []string{bin, "--role=oss", "--mgs", c.mgs, "--listen", listen[i+1], "--http", web[i+1]}
+		if opts.servers > 0 {
+			args = append(args, "--failure-domain", fmt.Sprint("oss", i))
+		}
 		var folders []string
 		for ost := range c.osts {
 			if c.owner(ost) != i {
@@ -848,7 +854,7 @@ func (c *cluster) server(t testing.TB, ost int) *node {
 
 // owner is the number of the OSS that serves an OST: indices are given in the order of registration, and the first OSS
 // registers all of its own before the second one starts.
-func (c *cluster) owner(ost int) int { return ost * 2 / c.osts }
+func (c *cluster) owner(ost int) int { return ost * max(c.servers, 2) / c.osts }
 
 // tails returns the last lines of every node's log.
 func (c *cluster) tails() string {
