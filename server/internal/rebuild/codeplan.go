@@ -128,7 +128,7 @@ func (x situation) isDue(place int) bool {
 	l := &x.file.Layout
 	c := &l.Components[place]
 	switch {
-	case !c.AwaitsCoding(), slices.Contains(x.coding.heldBack, c.ID), x.doubted(), len(x.coding.thaw) > 0, !x.carries(c):
+	case !c.AwaitsCoding(), slices.Contains(x.coding.heldBack, c.ID), x.doubted(), !x.carries(c):
 		return false
 	case x.coding.requested && !x.file.Writers:
 		return true

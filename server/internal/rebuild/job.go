@@ -155,6 +155,9 @@ func (h *Healer) reviewLocked(j *job) {
 	}
 	j.busy = false
 	delete(h.waiting, j)
+	if err == nil {
+		j.thaw.forgetOpen(&x.file.Layout)
+	}
 	if !p.needs[stepTidy] {
 		h.countLocked(j, p)
 	}

@@ -38,6 +38,16 @@ func (t *thawOrder) wanted(now time.Time) []uint32 {
 	return t.components
 }
 
+// forgetOpen forgets the components that are not sealed any more, which may be coded again before the order ends. t may be nil.
+func (t *thawOrder) forgetOpen(l *layout.Layout) {
+	if t != nil {
+		t.components = slices.DeleteFunc(slices.Clone(t.components), func(id uint32) bool {
+			c := l.ByID(id)
+			return c == nil || c.Seal == nil
+		})
+	}
+}
+
 // fail ends the wait of all present writers.
 func (t *thawOrder) fail(err error) {
 	t.components, t.err = nil, err
