@@ -70,6 +70,8 @@ type Target struct {
 	Index  uint32 `json:"index"`
 	State  string `json:"state"`
 	Server string `json:"server"`
+	// Domain is a hash of an OST's failure domain, whose name might not fit into a page. It is 0 if that is not known.
+	Domain uint32 `json:"domain,omitempty"`
 }
 
 // Info describes the mount and its file system.

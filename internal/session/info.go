@@ -2,6 +2,7 @@ package session
 
 import (
 	"encoding/hex"
+	"hash/crc32"
 	"strings"
 
 	"github.com/strakefs/strake/fs/client"
@@ -32,6 +33,7 @@ func (s *Session) info(first uint32, count int) *client.Info {
 		if t.Kind == mgc.KindOST {
 			count--
 			target.Kind = virtual.KindOST
+			target.Domain = crc32.ChecksumIEEE(t.FailureDomain)
 			target.State = s.osts.stateOf(t.Index)
 		} else {
 			target.Kind = virtual.KindMDT

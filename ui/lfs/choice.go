@@ -48,7 +48,7 @@ func (w *choice) has(c *layout.Component) bool {
 	case !w.mirror.has(uint64(mirrorID(c))), w.id != 0 && w.id != c.ID && entryID(mirrorID(c), w.id) != c.ID, !w.flags.has(c), !w.start.has(c.Extent.Start), !w.end.has(c.Extent.End):
 		return false
 	}
-	return len(w.osts) == 0 || slices.ContainsFunc(c.Stripes, func(s layout.Stripe) bool { return slices.Contains(w.osts, s.OST) })
+	return len(w.osts) == 0 || usesOST(c, func(ost layout.OSTIndex) bool { return slices.Contains(w.osts, ost) })
 }
 
 // optional is a flag whose argument may be left out: with one it chooses components, without it asks for a value of theirs. It implements pflag.Value.

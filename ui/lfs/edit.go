@@ -1,6 +1,7 @@
 package lfs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -33,7 +34,7 @@ func fileWithLayout(path string) (string, *layout.Layout, error) {
 }
 
 // addComponents puts components behind the last one of a file.
-func addComponents(path string, add []spec) error {
+func addComponents(path string, add []spec, domains *domainWarner) error {
 	real, l, err := fileWithLayout(path)
 	if err != nil {
 		return err
@@ -42,17 +43,30 @@ func addComponents(path string, add []spec) error {
 	if end == extent.EOF {
 		return errors.New("the last component reaches to the end of the file: nothing can follow it")
 	}
+	if _, said := add[0][codeFlag]; !said {
+		add[0][codeFlag] = codeText(l.Components[len(l.Components)-1].Code)
+	}
 	t, err := templateOf(add, end)
 	if err != nil {
 		return err
+	}
+	if code := t.Code(); !code.IsZero() && mirrorCount(l) != int(code.Parity)+1 {
+		return fmt.Errorf("the erasure code %v needs a file with %d mirrors, not %d: use lfs migrate --ec", code, code.Parity+1, mirrorCount(l))
 	}
 	if err := checkOSTs(real, t); err != nil {
 		return err
 	}
 	if l.Mirrored() {
+		for i := range t.Components {
+			t.Components[i].Mirrors = nil
+		}
 		t = withMirrorsOf(t, l)
 	}
-	return editLayout(real, virtual.LayoutAdd, t.Append(nil))
+	if err := editLayout(real, virtual.LayoutAdd, t.Append(nil)); err != nil {
+		return cmp.Or(explainCodeRefusal(t, errors.Unwrap(err)), err)
+	}
+	domains.warn(path, t)
+	return nil
 }
 
 // deletion is what deletes the components that -I or --component-flags name.

@@ -2,6 +2,7 @@ package lfs
 
 import (
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,8 +28,9 @@ Tests:
   -stripe-count -stripe-size N   -ost -stripe-index INDEX,…   -mdt INDEX,…   -mdt-count N   -pool NAME   -layout raid0,mdt
   -component-count -component-start -component-end N   -component-flags [^]FLAG,…
   -mirror-count N   -mirror-state [^]ro|wp|sp   (in sync; being written or short of a copy; being copied)
+  -ec [K+M]   (it has an erasure code, or this one, whether or not it is coded yet)
   -damaged   (a read or a scrub has found damage in it, or a restore has spliced it)
-  -degraded   -lost   (it has too few copies, or none, that are in sync on OSTs which this mount reaches)
+  -degraded   -lost   (on the OSTs that this mount reaches it lacks a copy in sync or a shard; or so many that it cannot be read)
 What to do:
   -print   -print0   -ls   -printf FORMAT   (% and a letter of find(1), or L and one of a A c F h i o p P S)
   -mindepth -maxdepth N   -lazy   -skip PERCENT
@@ -89,6 +91,8 @@ type word struct {
 	names, short string
 	// bare says that it has no value, free that this can be any text: it then stands apart from the letter, so that a slip of the pen is none.
 	bare, free bool
+	// optional, if not nil, says that the value may be left out: the next argument is the value only if it matches.
+	optional *regexp.Regexp
 	// test makes a test of the value, set does anything else. Without either the word is refused, and why says for what reason.
 	test func(q *query, value string) (test, error)
 	set  func(q *query, value string) error
@@ -97,7 +101,7 @@ type word struct {
 
 // words are all of them but -newer and its like.
 func words() []word {
-	return slices.Concat(commonTests(), timeTests(), layoutTests(), mirrorTests(), copyWords(), actionWords(), refusedWords(), []word{damagedWord()})
+	return slices.Concat(commonTests(), timeTests(), layoutTests(), mirrorTests(), copyWords(), actionWords(), refusedWords(), []word{damagedWord(), codeWord()})
 }
 
 func refusedWords() []word {
@@ -166,7 +170,8 @@ func (q *query) parse(args []string) error {
 		if w.test == nil && w.set == nil {
 			return usagef("%s is not supported by this version: %s", safe(arg), w.why)
 		}
-		if !w.bare && !given {
+		omitted := w.optional != nil && (len(args) == 0 || !w.optional.MatchString(args[0]))
+		if !w.bare && !given && !omitted {
 			if len(args) == 0 {
 				return usagef("%s needs a value", safe(arg))
 			}

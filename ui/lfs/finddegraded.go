@@ -25,6 +25,14 @@ func copyWords() []word {
 func lacksCopies(l *layout.Layout, up map[layout.OSTIndex]bool) (degraded, lost bool) {
 	for i := range l.Components {
 		c := &l.Components[i]
+		if c.Coded() {
+			short, gone := lacksShards(c, up)
+			if gone {
+				return false, true
+			}
+			degraded = degraded || short
+			continue
+		}
 		for k, primary := range c.Stripes {
 			usable := 0
 			if len(c.Mirrors) > 0 {

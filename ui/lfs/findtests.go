@@ -243,7 +243,7 @@ func layoutTests() []word {
 	onOST := func(_ *query, text string) (test, error) {
 		in, err := parseIndexes(text, virtual.KindOST)
 		return componentTest(func(c *layout.Component) bool {
-			return slices.ContainsFunc(c.Stripes, func(s layout.Stripe) bool { return in(uint32(s.OST)) })
+			return usesOST(c, func(ost layout.OSTIndex) bool { return in(uint32(ost)) })
 		}), err
 	}
 	return []word{

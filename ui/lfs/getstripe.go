@@ -22,18 +22,19 @@ type show struct {
 	// Values asked for by themselves: of the file, of a component's stripes, and of components.
 	gen, fid, components, mirrors, mdt bool
 	count, size, index, pool, pattern  bool
-	step                               bool
+	step, code                         bool
 	id, flags, start, end              bool
 
 	choice                                               choice
 	folder, recursive, raw, yaml, verbose, quiet, itself bool
+	codeMap                                              bool
 }
 
 // fields counts the single values asked for.
 func (w *show) fields() int {
 	n := 0
 	for _, on := range []bool{
-		w.gen, w.fid, w.components, w.mirrors, w.mdt, w.count, w.size, w.index, w.pool, w.pattern, w.step, w.id, w.flags, w.start, w.end,
+		w.gen, w.fid, w.components, w.mirrors, w.mdt, w.count, w.size, w.index, w.pool, w.pattern, w.step, w.code, w.id, w.flags, w.start, w.end,
 	} {
 		if on {
 			n++
@@ -63,6 +64,10 @@ the components that are shown instead.
 A mirrored file lists its components once for each mirror. One with the flag stale lacks a copy that
 is in sync. A component on the MDT belongs to no mirror.
 
+A component with an erasure code shows it as lmm_ec, and lmm_ec_state is mirrored, coding or coded. Once
+it is coded, its mirrors share one set of objects, which is listed once, with lmm_parity. --ec prints the
+code alone, and --ec-map each set of stripes with the OSTs and states of its shards.
+
 A folder among the paths then shows its own default only, unless -r is given. Names that hold line
 breaks, control characters or bytes that are no text are printed between quotes with escapes.`,
 		Example: `  lfs getstripe /mnt/big
@@ -76,12 +81,15 @@ breaks, control characters or bytes that are no text are printed between quotes 
 	w.define(c.Flags())
 	w.defineMirrors(c.Flags())
 	refuseFlags(c, []refusal{
-		{"ec-map", "", false, noErasureCoding}, {"hex-idx", "", false, "indexes are decimal"},
+		{"hex-idx", "", false, "indexes are decimal"},
 		{"default", "D", false, "-d shows what new files in a folder get"},
 	})
 	c.RunE = run(1, -1, func(s *session, args []string) error {
 		if w.folder && w.recursive {
 			return usagef("-d and -r exclude each other")
+		}
+		if w.codeMap && w.fields() > 0 {
+			return usagef("--ec-map does not go with flags that print single values")
 		}
 		g := getstripe{
 			session: s, show: &w, printer: printer{w: s.out, show: &w},
@@ -109,6 +117,8 @@ func (w *show) define(fl *pflag.FlagSet) {
 		{&w.pool, poolFlag, "p", "the name of the pool, an empty line for none"},
 		{&w.pattern, patternFlag, "L", "the pattern"},
 		{&w.step, stepFlag, "z", "the bytes by which a component grows, of the first one that does; else 0"},
+		{&w.code, codeFlag, "", "the erasure code as K+M, or none"},
+		{&w.codeMap, "ec-map", "", "the sets of components with an erasure code: their shards, OSTs and states"},
 		{&w.gen, "generation", "g", "the generation of the layout"},
 		{&w.fid, "fid", "F", "the FID"},
 		{&w.mdt, "mdt-index", "m", "the index of the MDT that holds the inode"},

@@ -161,7 +161,10 @@ func (m fields) stripes(s spec) error {
 		}
 	}
 	objects := m["objects"]
-	m.skip("seq", "object_id", "fid", "magic", "layout_gen", "objects")
+	m.skip("seq", "object_id", "fid", "magic", "layout_gen", "objects", "parity", "ec_state")
+	if s.take(codeFlag, m, "ec") == "" {
+		s[codeFlag] = codeNone
+	}
 	for name, flag := range map[string]string{"stripe_count": countFlag, "stripe_size": sizeFlag, "pattern": patternFlag} {
 		if s.take(flag, m, name) == "" {
 			return s.blame(flag, fmt.Errorf("%s is missing", name))

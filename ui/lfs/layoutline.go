@@ -70,7 +70,7 @@ func fieldsOf(n *yaml.Node) (fields, error) {
 
 // flatten sets the Value of a list to its items, with commas between them.
 func flatten(key string, n *yaml.Node) error {
-	if n.Kind == yaml.ScalarNode || key == "objects" || key == "sub_layout" || strings.HasPrefix(key, "component") {
+	if n.Kind == yaml.ScalarNode || key == "objects" || key == "parity" || key == "sub_layout" || strings.HasPrefix(key, "component") {
 		return nil
 	}
 	var items []string

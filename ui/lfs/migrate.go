@@ -25,10 +25,14 @@ func newMigrate() *cobra.Command {
 		Long: `migrate gives files the layout that the flags describe as those of setstripe do, with their data. Without any they keep
 theirs and get new objects, on OSTs that the MDT chooses. Without -N they keep their mirrors.
 
+With --ec a file gets an erasure code. It is coded after lod.*.ec_delay, or at once by lfs mirror resync. Another layout without --ec
+ends the code K+M of a file, and leaves it M+1 mirrors; --ec none alone changes nothing else.
+
 The data is copied to new objects, which then take the place of the old ones at once, for everybody and with the file open or not.
 When somebody writes to the file meanwhile, the copy is thrown away and made again, a few times; a file that is written
 without a pause stays as it is, and is reported. So does one whose move is broken off: nothing is left behind.`,
 		Example: `  lfs migrate -c 4 /mnt/big                  over four OSTs from now on
+  lfs migrate --ec 4+2 /mnt/big              with an erasure code
   lfs migrate -o 2,3 /mnt/old/*              to these OSTs
   lfs find /mnt -ost 1 -print0 | lfs migrate -0 -o 2,3
   lfs migrate -E 64M -c 1 -E eof -c -1 /mnt/big`,
@@ -42,7 +46,7 @@ without a pause stays as it is, and is reported. So does one whose move is broke
 	const folders, block = "folders over several MDTs come with a later version", "others are never kept from a file; what they write meanwhile is copied too"
 	const automatic = "say with -c how many stripes a file gets, or with -E from which size on"
 	refuseFlags(c, []refusal{
-		{"block", "b", false, block}, {"ec", "", true, noErasureCoding},
+		{"block", "b", false, block},
 		{"mdt-index", "m", true, folders}, {"mdt-count", "", true, folders}, {"mdt-hash", "H", true, folders}, {"directory", "d", false, folders},
 		{"auto-stripe", "A", false, automatic}, {"cap", "K", true, automatic}, {"min-free", "M", true, automatic}, {"max-free", "X", true, automatic},
 	})
@@ -53,7 +57,7 @@ without a pause stays as it is, and is reported. So does one whose move is broke
 		if err := f.agree(); err != nil {
 			return err
 		}
-		m := migration{tries: migrateTries, all: len(args)}
+		m := migration{tries: migrateTries, all: len(args), domains: domainWarner{session: s}}
 		if list.on() {
 			m.all = 0
 		}
@@ -87,8 +91,9 @@ var errWritten = errors.New("is written all the time: it stays as it was")
 
 // migration moves files.
 type migration struct {
-	plan  planner // nil: each keeps its own layout
-	tries int
+	plan    planner // nil: each keeps its own layout
+	tries   int
+	domains domainWarner
 	// all is how many files there are, 0 when nobody knows; begun is how many have had their turn. now is the copy that is being made.
 	all    int
 	begun  atomic.Int64
@@ -136,7 +141,7 @@ func (m *migration) file(path string) error {
 	if err != nil {
 		return err
 	}
-	to := l.Template()
+	to := templateLike(l)
 	if m.plan != nil {
 		planned, err := m.plan(real)
 		if err != nil {
@@ -147,7 +152,10 @@ func (m *migration) file(path string) error {
 	if err := checkOSTs(real, &to); err != nil {
 		return err
 	}
-	return m.keepingMirrors(real, l, &to)
+	if err = m.keepingMirrors(real, l, &to); err == nil && m.plan != nil {
+		m.domains.warn(path, &to)
+	}
+	return err
 }
 
 // keepingMirrors moves a file whose layout is from. Unless the template has mirrors it keeps its own, and so one copy where the default is two.

@@ -56,6 +56,7 @@ flags about stripes or components the file gets the geometry that it would have 
 		if !slices.ContainsFunc(f.components, aboutMirrors) {
 			return usagef("-N is needed: -N2 for two copies")
 		}
+		f.domains.session = s
 		do, err := f.action()
 		if err == nil {
 			s.each(args, do)

@@ -22,7 +22,8 @@ when the wait is interrupted. A new mirror has the file's geometry, and may have
 -N adds one mirror and -N2 two. -N=2 adds what a file lacks to have two.
 
 With -r it works on all files below directories, and changes the directories' defaults so that new files get the mirrors too. The
-count is then added to one copy, whatever a file has: -r -N is -r -N=2, and can be run again after an interruption.`
+count is then added to one copy, whatever a file has: -r -N is -r -N=2, and can be run again after an interruption. Files and
+directories with an erasure code are passed over.`
 
 // extendJobs is how many files of a tree are worked on at once: enough to keep the mount's requests about mirrors in flight.
 const extendJobs = 8
@@ -117,11 +118,17 @@ func (x *extension) path(path string) error {
 	})
 }
 
-func (x *extension) lacks(l *layout.Layout) bool { return mirrorCount(l) < x.total(mirrorCount(l)) }
+// lacks reports whether l is to get more mirrors. With -r, a layout with an erasure code is not.
+func (x *extension) lacks(l *layout.Layout) bool {
+	return mirrorCount(l) < x.total(mirrorCount(l)) && !(x.recursive && l.HasCode())
+}
 
 func (x *extension) add(_ string, f *mirroredFile) error {
 	if !x.lacks(f.layout) {
 		return nil
+	}
+	if f.layout.HasCode() {
+		return errHasCode
 	}
 	t, err := x.groups.extend(f.layout, x.total(mirrorCount(f.layout)))
 	if err == nil {
@@ -134,7 +141,7 @@ func (x *extension) add(_ string, f *mirroredFile) error {
 }
 
 func (x *extension) await(path string, f *mirroredFile) error {
-	if err := f.reload(); err != nil || !f.layout.Degraded() {
+	if err := f.reload(); err != nil || !f.layout.Degraded() || f.layout.HasCode() {
 		return err
 	}
 	if err := x.progress.resync(path, f); err != nil {

@@ -81,7 +81,7 @@ func parseGroup(list []given) (g mirrorGroup, err error) {
 			}
 			g.flags = flags.with
 		default:
-			rest, g.shaped = append(rest, f), g.shaped || f.name != poolFlag
+			rest, g.shaped = append(rest, f), g.shaped || f.name != poolFlag && f.name != codeFlag
 		}
 	}
 	g.template, err = templateOf(specsOf(rest), 0)
@@ -242,19 +242,21 @@ func presentLayout(path string) (*layout.Layout, error) {
 // planner gives the template for a path.
 type planner func(path string) (*layout.Layout, error)
 
-// planner reads the flags. The template depends on the path where they ask for mirrors and say nothing of the geometry.
+// planner reads the flags. The template depends on the path where they ask for mirrors or for no code, and say nothing of the geometry.
 func (f *setstripeFlags) planner() (planner, error) {
 	groups, err := groupsOf(f.components)
 	var l *layout.Layout
 	switch {
 	case err != nil:
+	case slices.Equal(f.components, []given{{codeFlag, codeNone}}):
+		return uncodedLayout, nil
 	case groups == nil:
 		l, err = f.layout()
 	case groups[0].shaped:
 		l, err = groups.on(groups[0].template)
 	default:
 		return func(path string) (*layout.Layout, error) {
-			base, err := presentLayout(path)
+			base, err := uncodedLayout(path)
 			if err != nil {
 				return nil, err
 			}

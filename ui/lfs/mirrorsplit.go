@@ -81,6 +81,9 @@ func (x *splitting) file(path string, f *mirroredFile) error {
 	if err := f.has(nil); err != nil {
 		return err
 	}
+	if f.layout.HasCode() {
+		return errHasCode
+	}
 	id := x.choose(f.layout)
 	if id == 0 {
 		return errors.New("has no such mirror (lfs getstripe shows them)")

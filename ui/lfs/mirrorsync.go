@@ -31,11 +31,16 @@ func (p *mirrorProgress) resync(path string, f *mirroredFile) error {
 }
 
 // repair is resync that also finds and repairs what the servers do not know of.
-func (p *mirrorProgress) repair(path string, f *mirroredFile, only []uint16) error {
-	needed := only == nil || len(staleMirrors(f.layout, only)) > 0
+func (p *mirrorProgress) repair(s *session, path string, f *mirroredFile, only []uint16) error {
+	needed := only == nil || f.layout.HasCode() || len(staleMirrors(f.layout, only)) > 0
 	failure := f.work(virtual.MirrorRepair, func(r *virtual.MirrorResult) {
 		p.note(path, r)
 		needed = needed || len(r.Differences) > 0
+		for _, d := range r.Differences {
+			if d.Coded {
+				s.say(safe(path)+": ", codedDifference(d))
+			}
+		}
 	}, only...)
 	if errors.Is(failure, errNoMirrors) { // An older mount or MDT repairs only what it knows of.
 		failure = nil
@@ -62,7 +67,10 @@ func newMirrorResync() *cobra.Command {
 		Short: "bring the copies of files up to date now, and wait for it",
 		Long: `The MDS brings stale copies up to date by itself. resync has it work on these files first. It also reads all copies, and repairs
 what lfs mirror verify would find: damaged blocks come from another copy, and of copies that differ the newest wins. It returns
-when all copies are in sync, or says why they cannot be. The files may be in use.`,
+when all copies are in sync, or says why they cannot be. The files may be in use.
+
+A file with an erasure code is coded now, unless it is open for writing. Its lost and damaged shards are reconstructed, and parity
+that does not fit the data is made anew.`,
 		Example: "  lfs find /mnt --mirror-state ^ro -print0 | xargs -0r lfs mirror resync",
 	}
 	onlyFlag(c, &only, "where copies differ, overwrite only the mirrors with these `IDS`")
@@ -74,7 +82,7 @@ when all copies are in sync, or says why they cannot be. The files may be in use
 				if err := f.has(only); err != nil {
 					return err
 				}
-				return progress.repair(path, f, only)
+				return progress.repair(s, path, f, only)
 			})
 		})
 		return nil
@@ -106,7 +114,8 @@ func newMirrorVerify() *cobra.Command {
 		Use:   "verify [--only ID,...] [-v] FILE...",
 		Short: "check that the copies of files are equal",
 		Long: `verify has the servers read and compare the copies that are in sync. It names each range in which a mirror differs or is damaged, and
-the exit status is then 1. A stale mirror is named too, but is not compared, and is no error.`,
+the exit status is then 1. A stale mirror is named too, but is not compared, and is no error. Of erasure-coded data it checks
+the parity against the data.`,
 		Example: "  lfs find /mnt --mirror-count +1 -print0 | xargs -0r lfs mirror verify",
 	}
 	onlyFlag(c, &v.only, "report only what concerns the mirrors with these `IDS`")
@@ -133,6 +142,11 @@ func (v *verification) file(path string, f *mirroredFile) error {
 	err := f.work(virtual.MirrorVerify, func(r *virtual.MirrorResult) {
 		v.progress.note(path, r)
 		for _, d := range r.Differences {
+			if d.Coded { // It concerns every mirror.
+				equal = false
+				v.fail(path, codedDifference(d))
+				continue
+			}
 			if v.only != nil && !slices.Contains(v.only, uint16(d.Mirror)) && (d.Damaged || !slices.Contains(v.only, uint16(d.Primary))) {
 				continue
 			}
@@ -145,7 +159,11 @@ func (v *verification) file(path string, f *mirroredFile) error {
 		}
 	})
 	if err == nil && equal && v.verbose > 0 {
-		v.printf("%s: the copies that are in sync are equal\n", safe(path))
+		parity := ""
+		if slices.ContainsFunc(f.layout.Components, func(c layout.Component) bool { return c.Coded() }) {
+			parity = ", and the parity fits the data"
+		}
+		v.printf("%s: the copies that are in sync are equal%s\n", safe(path), parity)
 	}
 	return err
 }

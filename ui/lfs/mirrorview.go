@@ -31,7 +31,8 @@ func mirrorCount(l *layout.Layout) int { return max(len(mirrorsOf(l)), 1) }
 // mirrorState is empty for a file of one copy.
 func mirrorState(l *layout.Layout) string {
 	syncing := func(c layout.Component) bool {
-		return slices.ContainsFunc(c.Copies, func(o layout.Copy) bool { return o.State == layout.Syncing })
+		isSyncing := func(o layout.Copy) bool { return o.State == layout.Syncing }
+		return slices.ContainsFunc(c.Copies, isSyncing) || slices.ContainsFunc(sealObjects(&c), isSyncing)
 	}
 	switch {
 	case mirrorCount(l) == 1:
@@ -53,7 +54,8 @@ func entryID(mirror uint16, component uint32) uint32 {
 }
 
 // byMirror returns a layout as Lustre shows it: the components that have no mirrors, and then all of the others for each mirror. Such an entry has
-// one mirror and that mirror's copies. The result is for printing, and does not pass Check.
+// one mirror and that mirror's copies; the objects of a coded component belong to each of its mirrors. The result is for printing, and does not
+// pass Check.
 func byMirror(l *layout.Layout) *layout.Layout {
 	if !l.Mirrored() {
 		return l
@@ -77,7 +79,11 @@ func byMirror(l *layout.Layout) *layout.Layout {
 func entryOf(c *layout.Component, m layout.Mirror) layout.Component {
 	e := *c
 	e.ID, e.Flags, e.Pool = entryID(m.ID, c.ID), c.Flags|m.Flags, cmp.Or(m.Pool, c.Pool)
-	e.Mirrors, e.Stripes, e.Copies = []layout.Mirror{m}, nil, nil
+	e.Mirrors = []layout.Mirror{m}
+	if c.Coded() {
+		return e
+	}
+	e.Stripes, e.Copies = nil, nil
 	for s := range c.Stripes {
 		inSync := false
 		for _, o := range c.CopiesOf(layout.StripeIndex(s)) {

@@ -1,6 +1,7 @@
 package lfs
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -53,7 +54,7 @@ func neverNamed(dir string, l *layout.Layout) (*os.File, error) {
 		return err
 	})
 	if err != nil {
-		return nil, layoutError(err)
+		return nil, cmp.Or(explainCodeRefusal(l, err), layoutError(err))
 	}
 	return os.NewFile(uintptr(fd), "the copy"), nil
 }

@@ -21,6 +21,9 @@ type subject struct {
 	mdt    string         // the index of its MDT
 	layout *layout.Layout // nil: there is none
 	state  string         // of its mirrors
+	// stored is the layout before byMirror. listed are the seals whose objects have been printed.
+	stored *layout.Layout
+	listed []*layout.Seal
 }
 
 // printer writes layouts as the field's tool does. Errors of w stay in w, which is a bufio.Writer.
@@ -58,6 +61,8 @@ func (p *printer) print(s *subject) {
 		p.f("has no stripe info\n\n")
 	case s.layout == nil:
 		p.f("%s has no stripe info\n", safe(s.name))
+	case p.show.codeMap:
+		p.codeMap(s, places)
 	case p.show.fields() > 0:
 		p.values(s, places)
 	case len(s.layout.Components) > 1 || s.layout.OnMDT() > 0 || s.layout.Mirrored():
@@ -73,7 +78,7 @@ func (s subject) byMirror() *subject {
 	for i := 0; !s.dir && mirrorCount(s.layout) == 1 && i < len(l.Components); i++ {
 		l.Components[i].Mirrors, l.Components[i].Copies = nil, nil
 	}
-	s.layout, s.state = byMirror(&l), mirrorState(&l)
+	s.stored, s.layout, s.state = s.layout, byMirror(&l), mirrorState(&l)
 	return &s
 }
 
@@ -83,7 +88,7 @@ func (p *printer) places(l *layout.Layout) []int {
 		return nil
 	}
 	w := p.show
-	if w.fields() > 0 && !w.choice.on && !w.id && !w.flags && !w.start && !w.end {
+	if w.fields() > 0 && !w.byComponent() {
 		return []int{lastInit(l)}
 	}
 	var out []int
@@ -97,6 +102,9 @@ func (p *printer) places(l *layout.Layout) []int {
 	}
 	return out
 }
+
+// byComponent reports whether values are printed for each component, and not once for the file.
+func (w *show) byComponent() bool { return w.choice.on || w.id || w.flags || w.start || w.end }
 
 // value is one named value of a layout.
 type value struct {
@@ -115,6 +123,7 @@ func (p *printer) values(s *subject, places []int) {
 		{w.mirrors, lmm + "mirror_count", strconv.Itoa(mirrorCount(s.layout))},
 		{w.gen, lmm + "layout_gen", strconv.FormatUint(uint64(s.layout.Gen), 10)},
 		{w.step, lmm + "extension_size", strconv.FormatUint(stepOf(s.layout), 10)},
+		{w.code && !w.byComponent(), lmm + "ec", codeText(s.layout.Code())},
 	})
 	for _, i := range places {
 		indent := ""
@@ -133,6 +142,7 @@ func (p *printer) values(s *subject, places []int) {
 			{w.pattern, lmm + "pattern", patternText(c.Pattern)},
 			{w.index, lmm + "stripe_offset", offsetText(c)},
 			{w.pool, lmm + "pool", safePool(c.Pool)},
+			{w.code && w.byComponent(), lmm + "ec", codeText(c.Code)},
 		})
 	}
 }
@@ -209,7 +219,7 @@ func (p *printer) plain(s *subject) {
 		return
 	}
 	if p.show.yaml {
-		p.yamlObjects("", c)
+		p.objects("", s, c)
 		return
 	}
 	p.table(c)
@@ -251,6 +261,12 @@ func (p *printer) header(indent string, c *layout.Component, gen uint32, templat
 	if len(c.Wanted) > 0 {
 		p.line(indent, "ost_list", "["+wantedText(c)+"]")
 	}
+	if !c.Code.IsZero() {
+		p.line(indent, "ec", c.Code.String())
+		if c.Flags&layout.FlagInit != 0 {
+			p.line(indent, "ec_state", codeState(c))
+		}
+	}
 }
 
 // table prints the objects of a plain layout.
@@ -261,17 +277,40 @@ func (p *printer) table(c *layout.Component) {
 	}
 }
 
-func (p *printer) yamlObjects(indent string, c *layout.Component) {
-	if len(c.Stripes) == 0 {
+// objects prints the objects of a component, and then its parity.
+func (p *printer) objects(indent string, s *subject, c *layout.Component) {
+	data, parity := s.listedObjects(c)
+	switch {
+	case len(data) > 0:
+		p.f("%slmm_objects:\n", indent)
+	case p.show.yaml:
 		p.f("%slmm_objects:   []\n", indent)
+	}
+	for _, o := range data {
+		p.object(indent, o, objectState(c, o))
+	}
+	if len(parity) > 0 {
+		p.f("%slmm_parity:\n", indent)
+	}
+	for _, o := range parity {
+		p.object(indent, o, o.State.String())
+	}
+}
+
+// object prints one object, with its state unless it is in sync.
+func (p *printer) object(indent string, o layout.Copy, state string) {
+	usual := state == layout.InSync.String()
+	if !p.show.yaml {
+		suffix := ""
+		if !usual {
+			suffix = ", l_state: " + state
+		}
+		p.f("%s- %d: { l_ost_idx: %d, l_fid: [%s]%s }\n", indent, o.Index, o.OST, objectText(o.Stripe), suffix)
 		return
 	}
-	p.f("%slmm_objects:\n", indent)
-	for s := range c.Objects {
-		p.f("%s      - l_ost_idx: %d\n%s        l_fid:     %s\n", indent, s.OST, indent, objectText(s.Stripe))
-		if s.State != layout.InSync {
-			p.f("%s        l_state:   %s\n", indent, s.State)
-		}
+	p.f("%s      - l_ost_idx: %d\n%s        l_fid:     %s\n", indent, o.OST, indent, objectText(o.Stripe))
+	if !usual {
+		p.f("%s        l_state:   %s\n", indent, state)
 	}
 }
 
@@ -305,19 +344,8 @@ func (p *printer) component(s *subject, i int) {
 		}
 		p.header(inner+prefix(s.dir), c, s.layout.Gen, s.dir)
 	}
-	switch {
-	case s.dir, len(c.Stripes) == 0 && !p.show.yaml:
-	case p.show.yaml:
-		p.yamlObjects(inner, c)
-	default:
-		p.f("%slmm_objects:\n", inner)
-		for o := range c.Objects {
-			state := ""
-			if o.State != layout.InSync {
-				state = ", l_state: " + o.State.String()
-			}
-			p.f("%s- %d: { l_ost_idx: %d, l_fid: [%s]%s }\n", inner, o.Index, o.OST, objectText(o.Stripe), state)
-		}
+	if !s.dir {
+		p.objects(inner, s, c)
 	}
 	if !p.show.yaml {
 		p.f("\n")

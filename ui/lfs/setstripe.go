@@ -18,12 +18,13 @@ type setstripeFlags struct {
 	remove, add, del, set bool
 	id, flags             string
 	mode, model, file     string
+	domains               domainWarner
 }
 
 func newSetstripe() *cobra.Command {
 	var f setstripeFlags
 	c := &cobra.Command{
-		Use:   "setstripe [-N[COUNT]] [-E END] [-c COUNT] [-S SIZE] [-i INDEX | -o LIST] [-p POOL] ... PATH... | setstripe -d FOLDER...",
+		Use:   "setstripe [-N[COUNT] | --ec K+M] [-E END] [-c COUNT] [-S SIZE] [-i INDEX | -o LIST] [-p POOL] ... PATH... | setstripe -d FOLDER...",
 		Short: "create a file with a layout, set a folder's default layout, or change a file's components",
 		Long: `setstripe sets how a file's bytes are spread over OSTs.
 
@@ -44,6 +45,11 @@ up to eof a file cannot grow past the last END.
 -N2 keeps two copies of the data and -N3 three; -N1 keeps one, whatever the default is. Without flags
 about stripes or components the geometry is the one that PATH would have had anyway. See lfs mirror.
 
+--ec K+M protects each K stripes by M parity objects, so that a file survives M failures. K is 2 to
+16, M is 1 or 2, and K+M failure domains are needed. The data is written as M+1 mirrors, and coded once
+it is cold. Without -E the first 16 MiB stay mirrored, and the rest is coded in components of 1 GiB or
+more. With -E the code is for its component and the later ones, up to an --ec none.
+
 --component-add puts components behind the last one of a file, --component-del takes the last ones
 away with the data in them, --component-set changes their flags.`,
 		Example: `  lfs setstripe -c 4 -S 1m /mnt/big          a new file on 4 OSTs, 1 MiB on each in turn
@@ -52,11 +58,13 @@ away with the data in them, --component-set changes their flags.`,
   lfs setstripe -E 64M -c 1 -E 1G -c 4 -E eof -c -1 /mnt/results
                                              the larger a file grows, the more OSTs it uses
   lfs setstripe -N2 /mnt/results             two copies of each new file in this folder
+  lfs setstripe --ec 4+2 /mnt/archive        new files survive two failures in 1.5 times their size
   lfs setstripe --copy=/mnt/big /mnt/new     a new file with the layout of another
   lfs setstripe -d /mnt/results              this folder follows the file system's default again`,
 	}
 	f.define(c)
 	c.RunE = run(1, -1, func(s *session, args []string) error {
+		f.domains.session = s
 		do, err := f.action()
 		if err != nil {
 			return err
@@ -70,6 +78,7 @@ away with the data in them, --component-set changes their flags.`,
 // describe makes the flags that say what layout is meant.
 func (f *setstripeFlags) describe(fl *pflag.FlagSet) {
 	f.describeMirrors(fl)
+	fl.Var(componentFlag{codeFlag, &f.components}, codeFlag, "the erasure code `K+M`, such as 4+2; none: only mirrors")
 	fl.StringVar(&f.model, "copy", "", "take the layout of this file or folder")
 	fl.StringVarP(&f.file, "yaml", "y", "", "take the layout from this file, which lfs getstripe --yaml has written")
 }
@@ -108,12 +117,10 @@ func (f *setstripeFlags) define(c *cobra.Command) {
 	fl.StringVar(&f.mode, "mode", "", "permission bits of a file that is created, in octal; else by the umask")
 	foreign := "layouts of other systems come with a later version"
 	refuseFlags(c, []refusal{
-		{"file", "f", true, noVictims}, {"no-verify", "", false, noVictims}, {"ec", "", true, noErasureCoding},
+		{"file", "f", true, noVictims}, {"no-verify", "", false, noVictims},
 		{"foreign", "", false, foreign}, {"xattr", "x", true, foreign},
 	})
 }
-
-const noErasureCoding = "there is no erasure coding; -N keeps whole copies"
 
 // action is what the flags ask for, to be done with each path.
 func (f *setstripeFlags) action() (func(path string) error, error) {
@@ -133,7 +140,7 @@ func (f *setstripeFlags) action() (func(path string) error, error) {
 		return nil, err
 	}
 	if f.add {
-		return func(path string) error { return addComponents(path, specsOf(f.components)) }, nil
+		return func(path string) error { return addComponents(path, specsOf(f.components), &f.domains) }, nil
 	}
 	mode, err := parseMode(f.mode)
 	if err != nil {
@@ -144,7 +151,11 @@ func (f *setstripeFlags) action() (func(path string) error, error) {
 		if err != nil {
 			return err
 		}
-		return applyLayout(path, l, mode)
+		if err := applyLayout(path, l, mode); err != nil {
+			return err
+		}
+		f.domains.warn(path, l)
+		return nil
 	}, nil
 }
 
@@ -179,6 +190,8 @@ func (f *setstripeFlags) agree() error {
 		return usagef("-I and --component-flags go with --component-del and --component-set only")
 	case f.mode != "" && (f.remove || f.add || f.del || f.set):
 		return usagef("--mode is for a file that is created, and %s creates none", chosen)
+	case slices.ContainsFunc(f.components, aboutMirrors) && slices.ContainsFunc(f.components, asksForCode):
+		return usagef("--ec and -N exclude each other: a file with the code K+M has M+1 mirrors until it is coded")
 	case f.add && slices.ContainsFunc(f.components, aboutMirrors):
 		return usagef("--component-add takes no -N: new components get the file's mirrors")
 	case f.add && !slices.ContainsFunc(f.components, func(g given) bool { return g.name == endFlag }):
@@ -193,7 +206,7 @@ func (f *setstripeFlags) copies() bool { return f.model+f.file != "" }
 func shortOf(name string) string {
 	return map[string]string{
 		endFlag: "E", countFlag: "c", overFlag: "C", sizeFlag: "S", indexFlag: "i", ostFlag: "o", poolFlag: "p", patternFlag: "L", stepFlag: "z",
-		mirrorFlag: "N", mirrorFlagsFlag: "-" + mirrorFlagsFlag,
+		mirrorFlag: "N", mirrorFlagsFlag: "-" + mirrorFlagsFlag, codeFlag: "-" + codeFlag,
 	}[name]
 }
 
@@ -211,6 +224,6 @@ func (f *setstripeFlags) layout() (*layout.Layout, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--copy %s: %s", safe(f.model), reason(err))
 	}
-	t := l.Template()
+	t := templateLike(l)
 	return &t, nil
 }

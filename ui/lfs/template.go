@@ -66,12 +66,20 @@ func specsOf(list []given) []spec {
 // templateOf makes a layout template of what was said of its components, the first of which begins at start. What is left open of stripes and pool stays
 // zero, and is taken from the component before by the MDT. A template begins at 0 in any case.
 func templateOf(all []spec, start uint64) (*layout.Layout, error) {
+	if len(all) == 1 && all[0].wantsDefaultCoded() {
+		return all[0].defaultCoded()
+	}
 	l := new(layout.Layout)
+	var before layout.Component
 	for i, s := range all {
 		c, err := s.component(i)
 		if err != nil {
 			return nil, s.blame(patternFlag, err)
 		}
+		if err := s.setCode(&c, &before); err != nil {
+			return nil, s.blame(codeFlag, err)
+		}
+		before = c
 		if c.Extent.End <= start {
 			return nil, s.blame(endFlag, usagef("-E %s does not lie behind %s, where the component before ends", s[endFlag], endText(start)))
 		}
@@ -92,6 +100,9 @@ func templateOf(all []spec, start uint64) (*layout.Layout, error) {
 		l.Components[i].ID = uint32(i + 1)
 	}
 	l.Components[0].Extent.Start = 0
+	if err := mirrorTheRest(l); err != nil {
+		return nil, err
+	}
 	return l, l.Check()
 }
 
@@ -99,6 +110,7 @@ func templateOf(all []spec, start uint64) (*layout.Layout, error) {
 func reserve(c *layout.Component, step uint64) layout.Component {
 	r := *c
 	r.Flags, r.StripeSize, r.StripeOffset, r.Wanted = layout.FlagExtension, step, layout.OffsetAny, nil
+	r.Mirrors = slices.Clone(c.Mirrors)
 	r.Extent.Start += step
 	c.Extent.End = r.Extent.Start
 	return r

@@ -182,6 +182,9 @@ func getJSON(path, name string, v any) error {
 func setLayout(path string, l *layout.Layout) error {
 	b := l.Append(nil)
 	err := again(func() error { return unix.Lsetxattr(path, virtual.Layout, b, 0) })
+	if explained := explainCodeRefusal(l, err); explained != nil {
+		return explained
+	}
 	if errors.Is(err, unix.EINVAL) && l.Mirrored() {
 		return fmt.Errorf("the file system does not take this layout (do this mount and the MDT run a version with mirrors?): %w", err)
 	}
