@@ -39,23 +39,15 @@ func (r *round) copyOf(f *mdt.File, c layout.Copy, copies []layout.Copy) bool {
 		return true
 	}
 	covered := c.State != layout.InSync || r.whole(copies)
-	for _, i := range r.damagedCopies[o.find(c.Object.ID)] {
-		i.finding.Lost = !covered
-		if !covered || i.fix != nil { // The fix tells the OST which blocks the mover has to rewrite.
-			r.add(i)
-		}
-	}
-	i := &issue{key: fmt.Sprintf("copy %s %v %v", o.side.name, c.Object, f.FID), settled: true, f: f.FID,
-		finding: Finding{Kind: KindBadCopy, Target: o.side.name, FID: f.FID.String(), Object: objectText(c.Object)}}
+	r.reportDamage(o.find(c.Object.ID), covered)
+	i := badCopy(f, o, c)
 	switch {
 	case c.State != layout.InSync: // Nobody reads it, and the mover has it queued.
 	case covered && f.Compare:
 		r.summary.Waiting++
 	case covered:
-		problem := &mdt.Problem{Kind: KindBadCopy, FID: f.FID}
 		i.finding.Detail = fmt.Sprintf("stripe %d of mirror %d is missing, damaged or of the wrong size; another copy has its bytes", c.Index, c.Mirror)
-		i.order, i.fix = fileOrder(KindBadCopy, f.FID), func(p *repairer) (string, error) { return p.mdt.Fix(p.ctx, problem) }
-		r.add(i)
+		r.addForHealer(i)
 	case there || !slices.ContainsFunc(copies, func(other layout.Copy) bool { there, _ := r.look(other); return there }):
 		return true
 	default:
@@ -64,6 +56,29 @@ func (r *round) copyOf(f *mdt.File, c layout.Copy, copies []layout.Copy) bool {
 		r.add(i)
 	}
 	return there
+}
+
+// reportDamage adds the findings about an object's bytes that have waited for its file. covered says that other objects make up for them.
+func (r *round) reportDamage(x *ref, covered bool) {
+	for _, i := range r.damagedCopies[x] {
+		i.finding.Lost = !covered
+		if !covered || i.fix != nil { // The fix tells the OST which blocks the mover has to rewrite.
+			r.add(i)
+		}
+	}
+}
+
+// badCopy returns the issue of a copy or a shard that is not sound, without a detail.
+func badCopy(f *mdt.File, o *ostRound, c layout.Copy) *issue {
+	return &issue{key: fmt.Sprintf("copy %s %v %v", o.side.name, c.Object, f.FID), settled: true, f: f.FID,
+		finding: Finding{Kind: KindBadCopy, Target: o.side.name, FID: f.FID.String(), Object: objectText(c.Object)}}
+}
+
+// addForHealer adds an issue whose repair is to queue its file.
+func (r *round) addForHealer(i *issue) {
+	problem := &mdt.Problem{Kind: KindBadCopy, FID: i.f}
+	i.order, i.fix = fileOrder(KindBadCopy, i.f), func(p *repairer) (string, error) { return p.mdt.Fix(p.ctx, problem) }
+	r.add(i)
 }
 
 // whole reports whether every block of a stripe is sound in one of its copies in sync.

@@ -154,10 +154,14 @@ func layoutFields(l *layout.Layout) Fields {
 			x.add("objects", objects)
 		}
 		x.mirrors(c)
+		x.code(c)
 		all = append(all, x)
 	}
 	if l.Unsettled {
 		f.add("unsettled", true)
+	}
+	if l.ColdSince != 0 {
+		f.add("cold_since", timeText(attr.Time{Sec: int64(l.ColdSince)}))
 	}
 	f.add("components", all)
 	return f
@@ -187,6 +191,9 @@ func decodeHealEntry(k, v []byte) (Fields, error) {
 
 func decodeUser(k, v []byte) (Fields, error) {
 	index, f, err := record.DecodeUser(k, v)
+	if since, cold := record.ColdSince(index); cold {
+		return Fields{{"cold_since", timeText(attr.Time{Sec: since})}, {"fid", f.String()}}, err
+	}
 	return Fields{{"ost", uint32(index)}, {"fid", f.String()}}, err
 }
 
@@ -195,13 +202,23 @@ func decodeShape(k, v []byte) (Fields, error) {
 		next, err := record.DecodeIndexState(v)
 		return Fields{{"complete", next == nil}, {"next", hex.EncodeToString(next)}}, err
 	}
+	if string(k) == record.SavedKey {
+		blocks, err := record.DecodeSaved(v)
+		return Fields{{"saved_blocks", blocks}}, err
+	}
 	var l layout.Layout
 	files, err := record.DecodeShape(k, v, &l)
 	osts := []uint32{}
 	for o := range l.Objects {
-		osts = append(osts, uint32(o.OST))
+		if o.OST < layout.MaxOSTs { // A lost shard has none.
+			osts = append(osts, uint32(o.OST))
+		}
 	}
-	return Fields{{"shape", hex.EncodeToString(k)}, {"files", files}, {"osts", osts}, {"unsettled", l.Unsettled}}, err
+	f := Fields{{"shape", hex.EncodeToString(k)}, {"files", files}, {"osts", osts}, {"unsettled", l.Unsettled}}
+	if l.HasCode() {
+		f.add("ec", l.Code().String())
+	}
+	return f, err
 }
 
 // typeName names a d_type.

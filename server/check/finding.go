@@ -12,7 +12,8 @@ import (
 const (
 	// KindMissingObject: a file lists an object that is not there. It is made anew; the bytes that it had give EIO.
 	KindMissingObject = "missing-object"
-	// KindBadCopy: a copy that counts as in sync is missing or damaged, and another one is sound. The file is queued for the healer.
+	// KindBadCopy: a copy that counts as in sync is missing or damaged, and another one is sound; or a shard is, and its set can
+	// spare it. The file is queued for the healer.
 	KindBadCopy = "bad-copy"
 	// KindOrphanObject: no file lists an object. With bytes it becomes a file in lost+found, else it is destroyed.
 	KindOrphanObject = "orphan-object"

@@ -225,7 +225,14 @@ func (r *round) again(f *mdt.File) {
 	size, whole := f.DataSize, len(f.Layout.Components) > 0
 	for i := range f.Layout.Components {
 		c := &f.Layout.Components[i]
+		if c.Coded() {
+			size = max(size, r.coded(f, c))
+			continue
+		}
 		for object := range c.Objects {
+			if c.IsParity(object.Index) { // It is being computed.
+				continue
+			}
 			st, k := object.Stripe, object.Index
 			o := r.osts[st.OST]
 			if o == nil || o.side == nil {

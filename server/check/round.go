@@ -41,7 +41,7 @@ const (
 	refUnread                 // its record does not decode, which is said
 	refShort                  // the file is shorter than its record says
 	refCopy                   // it belongs to a component with mirrors
-	refOutdated               // its size is wrong, and that of another copy is right
+	refOutdated               // its size is wrong, by another copy or by the seal of its component
 	refRolledBack             // its OST was put back to an earlier state, so its size proves nothing
 )
 

@@ -68,6 +68,9 @@ func (r *Repairer) fixQueued(p *Problem) (string, error) {
 	right, done := rightEntry(&r.tmpl, has), "heal queue corrected"
 	if p.Kind == ProblemBadCopy {
 		right, done = rightEntry(&r.tmpl, max(has, record.HealCompare)), "queued: the MDS rebuilds it from another copy"
+		if r.tmpl.HasSeal() {
+			done = "queued: the MDS rebuilds it from other copies or shards"
+		}
 	}
 	r.t.SetHealEntry(p.FID, right)
 	if r.live != nil && right != 0 {
