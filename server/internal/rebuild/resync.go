@@ -79,6 +79,7 @@ func (h *Healer) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.Mir
 			pending, closed = true, time.After(busyTick/10)
 		}
 		if !pending && (failure == nil || !x.expectsOST()) {
+			h.consider(f, func(j *job) { j.codeUntil = time.Time{} }) // What is written next waits for ec_delay.
 			if failure != nil {
 				reply.Problem = []byte(failure.Error())
 			}
