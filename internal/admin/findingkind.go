@@ -34,6 +34,11 @@ const (
 	KindFewDomains    FindingKind = "few-domains"
 	KindOrphans       FindingKind = "orphans"
 
+	KindCodeUnfit      FindingKind = "code-unfit"
+	KindCodingPaused   FindingKind = "coding-paused"
+	KindCodingHurried  FindingKind = "coding-hurried"
+	KindParityMismatch FindingKind = "parity-mismatch"
+
 	KindClient         FindingKind = "client"
 	KindEviction       FindingKind = "eviction"
 	KindRequestStalled FindingKind = "request-stalled"
@@ -62,6 +67,7 @@ func FindingKinds() []FindingKind {
 		KindTargetDeactivated, KindTargetUnreachable, KindHalfDrained, KindDatabaseDamaged, KindScrubOverdue, KindBlocksRepaired,
 		KindRecovery, KindRestored,
 		KindFilesLost, KindFilesDamaged, KindFilesDegraded, KindFewDomains, KindOrphans,
+		KindCodeUnfit, KindCodingPaused, KindCodingHurried, KindParityMismatch,
 		KindClient, KindEviction, KindRequestStalled, KindLockContention, KindQuota,
 		KindClock, KindTable, KindReportUnreadable, KindBackup, KindCertificate, KindAlertUndelivered, KindMaintenance,
 		KindSnapshotMissed, KindSnapshotSpace, KindSnapshotsUnsupported, KindSnapshotsDamaged,

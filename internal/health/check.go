@@ -187,6 +187,7 @@ func CheckTargets(c *Cluster) admin.Health {
 		found = append(found, c.checkTarget(&c.Targets[i])...)
 	}
 	found = append(found, c.damagedFiles()...)
+	found = append(found, c.checkCoding()...)
 	sortWorstFirst(found)
 	if c.Problem != "" {
 		return c.withoutMGS(found)

@@ -74,7 +74,7 @@ func (c *Cluster) SetCopies(r *Copies, group *membership.Status) {
 				hosts[redundancy.HostOf(t.Address)] = true
 			}
 		case away != nil && allUsable:
-			t.covered = away
+			t.covered, t.byParity = away, s.Coding.CodedFiles > 0
 		case slices.Contains(r.Unneeded, t.Name):
 			t.unneeded = true
 			t.Severity = admin.Hint
@@ -88,25 +88,29 @@ func (c *Cluster) SetCopies(r *Copies, group *membership.Status) {
 // the OST that is down says it all.
 func checkCopies(s *redundancy.Status) (found []admin.Finding) {
 	if s.LostFiles > 0 && (s.Mirrored() || len(s.Away) == 0) {
-		found = append(found, admin.Critical.Finding(admin.KindFilesLost, fileSystem,
-			"has "+phrase.Count(s.LostFiles, "file", "files")+" without a usable copy",
+		title := "has " + phrase.Count(s.LostFiles, "file", "files") + " without a usable copy"
+		if s.Coding.CodedFiles > 0 {
+			title += ", or with more objects missing than parity makes up for"
+		}
+		found = append(found, admin.Critical.Finding(admin.KindFilesLost, fileSystem, title,
 			"Start the OSTs that are down, and the files are back. "+
 				"If their disks are gone, remove the files or restore them from a backup. "+
 				"Removed files count for as long as they are in the trash. To list the others: lfs find MOUNT --lost"))
 	}
-	if s.UnplacedFiles == 0 && s.Counted && s.DefaultCopies > max(s.FailureDomains, 1) {
+	if s.UnplacedFiles == 0 && s.Counted && s.NewCopies() > max(s.FailureDomains, 1) {
 		domains := phrase.Count(s.FailureDomains, "failure domain", "failure domains")
 		remedy := addDomain
 		if len(s.FullOSTs) > 0 {
 			domains = "room in only " + domains
 			remedy = makeRoom(s)
 		}
-		title := fmt.Sprintf("has %s for %d copies, so new files are degraded", domains, s.DefaultCopies)
+		title := fmt.Sprintf("has %s for %d copies, so new files are degraded", domains, s.NewCopies())
 		found = append(found, admin.Warning.Finding(admin.KindFewDomains, fileSystem, title, remedy))
 	}
 	if s.DegradedFiles > 0 {
 		found = append(found, degraded(s))
 	}
+	found = append(found, unfitCodes(s)...)
 	for _, name := range s.HalfDrained {
 		found = append(found, admin.Warning.Finding(admin.KindHalfDrained, name, "is half drained: it takes no new objects, and still has some",
 			fmt.Sprintf("Finish with lctl drain %s, or reopen it with lctl undrain %[1]s.", name)))
@@ -125,7 +129,11 @@ func makeRoom(s *redundancy.Status) string {
 // degraded counts the degraded files by what they wait for.
 func degraded(s *redundancy.Status) admin.Finding {
 	var parts []string
-	remedy := "They are usable, and the MDS restores their copies by itself wherever it can: see lctl rebuild_status. "
+	restored, lacking := "copies", "another copy"
+	if s.Coding.CodedFiles > 0 {
+		restored, lacking = "copies and coded objects", "another copy or coded object"
+	}
+	remedy := "They are usable, and the MDS restores their " + restored + " by itself wherever it can: see lctl rebuild_status. "
 	if s.DegradedFiles > s.UnplacedFiles {
 		part := fmt.Sprintf("%d to be rebuilt", s.DegradedFiles-s.UnplacedFiles)
 		if s.SecondsLeft > 0 {
@@ -138,7 +146,7 @@ func degraded(s *redundancy.Status) admin.Finding {
 		remedy += makeRoom(s) + " "
 	}
 	if s.UnplacedFiles > s.NoSpaceFiles {
-		parts = append(parts, fmt.Sprintf("%d with no failure domain for another copy", s.UnplacedFiles-s.NoSpaceFiles))
+		parts = append(parts, fmt.Sprintf("%d with no failure domain for %s", s.UnplacedFiles-s.NoSpaceFiles, lacking))
 		remedy += addDomain + " "
 	}
 	return admin.Warning.Finding(admin.KindFilesDegraded, fileSystem,

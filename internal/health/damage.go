@@ -52,7 +52,10 @@ func (c *Cluster) damagedFiles() (found []admin.Finding) {
 	if c.Redundancy != nil {
 		copies = c.Redundancy.Status
 	}
-	lost := unrepairable(&copies)
+	lost, source := unrepairable(&copies), "other copies"
+	if copies.Coding.CodedFiles > 0 {
+		source += " or parity"
+	}
 	for i := range c.Targets {
 		t := &c.Targets[i]
 		if t.inOutage() {
@@ -68,7 +71,7 @@ func (c *Cluster) damagedFiles() (found []admin.Finding) {
 		}
 		if n := copies.RepairedBlocks[t.Name]; n > 0 {
 			found = append(found, admin.Hint.Finding(admin.KindBlocksRepaired, t.Name,
-				"had "+phrase.Count(n, "bad block", "bad blocks")+" repaired from other copies",
+				"had "+phrase.Count(n, "bad block", "bad blocks")+" repaired from "+source,
 				"Its disk may be failing: look at the kernel's log and at SMART, and run lctl scrub_start on its host. "+
 					"To empty it: lctl drain "+t.Name))
 		}
@@ -88,6 +91,9 @@ func (c *Cluster) damagedFiles() (found []admin.Finding) {
 // unrepairable is the finding about the files that are damaged in every copy.
 func unrepairable(s *redundancy.Status) admin.Finding {
 	title := "has " + phrase.Count(s.UnrepairableFiles, "file that is", "files that are") + " damaged in every usable copy"
+	if s.Coding.CodedFiles > 0 {
+		title += ", or beyond what parity repairs"
+	}
 	if named := uint64(len(s.Unrepairable)); named > 0 {
 		title += ": " + phrase.Printable(strings.Join(s.Unrepairable, ", "))
 		if named < s.UnrepairableFiles {

@@ -17,10 +17,12 @@
 //	a target's database is damaged                                      damage.go
 //	a file is damaged in every copy                                     damage.go
 //	a file has no usable copy                                           copies.go
+//	a file's parity does not fit its data                               coding.go
 //
 // The other files make it yellow (admin.Warning, exit status 1) at worst: requests that have waited 30 s (stalls.go),
 // silent or evicted clients (clients.go, locks.go), losses in a recovery (recovery.go), overfull caches (tables.go),
 // failed backups (backups.go), certificates that are not renewed (certificates.go), alerts that do not arrive (upkeep.go),
+// erasure coding that is paused or lacks failure domains (coding.go),
 // and snapshots that are missed, take the last space, lack an OST's support or have a damaged list (snapshots.go).
 // A user at a quota limit (quota.go) is only a hint, since quota then works as it should.
 //
@@ -29,7 +31,7 @@
 //   - view: the MGS's list of targets, each with its last state.
 //   - stale: not heard from for too long, or without a connection. What is stale is known as it was then.
 //   - outage: targets that are out of use for one cause, which is their server or one disk.
-//   - covered: an OST that is down while other copies serve all its files. Unneeded: one that has no file.
+//   - covered: an OST that is down while other copies or parity serve all its files. Unneeded: one that has no file.
 //   - halted: the MDT's group keeps all calls waiting. Everything else then looks silent, and is left out.
 //
 // Invariant: one cause is one finding. The targets that it takes down are its Targets, and what follows from it are its

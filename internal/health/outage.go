@@ -24,14 +24,23 @@ type Outlook struct {
 	Title, Meanwhile string
 }
 
-// Outlook is critical, unless no file needs the target or other copies serve its files.
+// Outlook is critical, unless no file needs the target or other copies or parity serve its files.
 func (t *Target) Outlook() Outlook {
-	const covered = "is down, and other copies serve its files"
+	const (
+		covered  = "is down, and other copies serve its files"
+		byParity = "is down, and other copies or parity serve its files"
+		slower   = "Coded files are read more slowly. "
+	)
 	switch {
 	case t.unneeded:
 		return Outlook{admin.Hint, "is down, and no file needs it", ""}
 	case t.covered == nil:
 		return Outlook{admin.Critical, "is down", "Calls that need it wait, and go on when it is back. "}
+	case t.byParity && t.covered.RebuildInSeconds > 0:
+		delay := phrase.Age(1000 * t.covered.RebuildInSeconds)
+		return Outlook{admin.Warning, byParity, slower + "Unless it returns, its objects are rebuilt in " + delay + " (lod.*.rebuild_delay). "}
+	case t.byParity:
+		return Outlook{admin.Warning, byParity, slower + "Its objects are being rebuilt wherever another failure domain has room. "}
 	case t.covered.RebuildInSeconds > 0:
 		delay := phrase.Age(1000 * t.covered.RebuildInSeconds)
 		return Outlook{admin.Warning, covered,

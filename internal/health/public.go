@@ -15,6 +15,7 @@ func (r Report) Public() Report {
 	if r.Redundancy != nil {
 		copied := *r.Redundancy
 		copied.Status.Unrepairable = nil
+		copied.Status.Coding.Mismatches, copied.Status.Coding.Thaws = nil, nil
 		r.Redundancy = &copied
 	}
 	return r
@@ -25,7 +26,7 @@ func publicFindings(found []admin.Finding) []admin.Finding {
 		admin.KindMGSUnreachable, admin.KindMDTUnavailable, admin.KindGroupOfTwo, admin.KindReplicaDown, admin.KindReplicaDisk,
 		admin.KindReplicaBehind, admin.KindTargetDown, admin.KindTargetState, admin.KindTargetSpace, admin.KindTargetInodes,
 		admin.KindHalfDrained, admin.KindDatabaseDamaged, admin.KindScrubOverdue, admin.KindFilesLost, admin.KindFilesDegraded,
-		admin.KindFewDomains,
+		admin.KindFewDomains, admin.KindCodeUnfit, admin.KindCodingPaused, admin.KindCodingHurried,
 	}
 	public := []admin.Finding{}
 	for _, f := range found {

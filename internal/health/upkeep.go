@@ -52,7 +52,7 @@ func (u *Upkeep) hold(found []admin.Finding) {
 
 func explains(w *maintenance.Window, f *admin.Finding) bool {
 	switch f.Kind {
-	case admin.KindFilesDegraded, admin.KindFewDomains:
+	case admin.KindFilesDegraded, admin.KindFewDomains, admin.KindCodeUnfit:
 		return len(w.Expected) > 0
 	case admin.KindReplicaDown, admin.KindReplicaBehind:
 		return f.Severity != admin.Critical && slices.ContainsFunc(w.Replicas, func(name string) bool { return f.Subject == replicaSubject(name) })

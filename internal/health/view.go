@@ -134,6 +134,7 @@ type Target struct {
 	namesOnly bool // TargetReport.NamesOnly
 	// Of an OST that is out of use: covered is set if other copies serve its files, and unneeded if it has none.
 	covered  *redundancy.AwayOST
+	byParity bool // Some of the covered files may be coded.
 	unneeded bool
 }
 

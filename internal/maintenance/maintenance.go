@@ -87,6 +87,8 @@ type Files struct {
 	Unusable uint64
 	// Unverified have copies that wait for a comparison or a repair, so that the host's may be the only good one.
 	Unverified uint64
+	// Coded says that the file system has coded files, which may be among those.
+	Coded bool
 }
 
 // Resolve finds the servers of a host name or node name. The error has kind NotExist, and lists the names.
@@ -153,7 +155,12 @@ func (c *Cluster) ObstaclesToStop(h Host, files Files) (obstacles []string) {
 	if obstacle := c.majorityWithout(h); obstacle != "" {
 		obstacles = append(obstacles, obstacle)
 	}
-	if files.Unusable > 0 {
+	if files.Unusable > 0 && files.Coded {
+		obstacles = append(obstacles, phrase.Count(files.Unusable, "file", "files")+" would have no usable copy, "+
+			"or more objects missing than parity makes up for. Wait if lctl rebuild_status shows a rebuild, "+
+			"or start or activate the OSTs that are out of use. For coded files, have one failure domain on each host; "+
+			"give other files copies with lfs mirror extend")
+	} else if files.Unusable > 0 {
 		obstacles = append(obstacles, phrase.Count(files.Unusable, "file", "files")+" would have no usable copy. "+
 			"Wait if lctl rebuild_status shows a rebuild, start or activate the OSTs that are out of use, or give the files copies with lfs mirror extend")
 	}
@@ -295,13 +302,17 @@ func (c *Cluster) ObstaclesToReturn(h Host, copies *redundancy.Status, files Fil
 	}
 	// No wait helps the files that have no place for a copy, or whose damage keeps it from being made.
 	healable := copies.DegradedFiles - min(copies.DegradedFiles, copies.UnplacedFiles+copies.StuckFiles)
+	lacking := "a copy in sync"
+	if copies.Coding.CodedFiles > 0 {
+		lacking += " or a coded object"
+	}
 	switch {
 	case len(down) > 0:
 		return append(obstacles, "not up yet: "+phrase.Some(6, down))
 	case !copies.Counted:
 		return append(obstacles, "the MDT is counting the copies of all files")
 	case healable > 0:
-		return append(obstacles, phrase.Count(healable, "file lacks", "files lack")+" a copy in sync: see lctl rebuild_status")
+		return append(obstacles, phrase.Count(healable, "file lacks", "files lack")+" "+lacking+": see lctl rebuild_status")
 	case files.Unverified > 0:
 		return append(obstacles, unverified(files))
 	}

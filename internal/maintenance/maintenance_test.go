@@ -138,3 +138,12 @@ func TestObstaclesToReturn(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceForCodedFiles(t *testing.T) {
+	for _, coded := range []bool{false, true} {
+		got := new(Cluster).ObstaclesToStop(Host{Name: "a"}, Files{Unusable: 2, Coded: coded})
+		if len(got) != 1 || strings.Contains(got[0], "parity") != coded {
+			t.Errorf("with coded files %v: %q", coded, got)
+		}
+	}
+}

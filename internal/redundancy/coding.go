@@ -1,5 +1,11 @@
 package redundancy
 
+import (
+	"fmt"
+
+	"github.com/strakefs/strake/internal/phrase"
+)
+
 // Coding is the state of erasure coding. It is zero while nothing uses it.
 type Coding struct {
 	// Default is the parameter default_ec, such as 4+2, and empty for none. DefaultMirrors is what files get by it until they are coded, and
@@ -23,6 +29,18 @@ type Coding struct {
 	// MismatchFiles have parity that does not fit their data. Mismatches names the first few, by path or else by FID.
 	MismatchFiles uint64   `json:"mismatch_files,omitempty"`
 	Mismatches    []string `json:"mismatches,omitempty"`
+}
+
+// InUse reports whether the default or any file with objects has a code.
+func (c *Coding) InUse() bool { return c.Default != "" || c.CodedFiles+c.WaitingFiles > 0 }
+
+// CodeWarning says what follows from a default code that needs so many failure domains. It is empty if there are enough.
+func (s *Status) CodeWarning(code string, domains int) string {
+	if s.FailureDomains >= domains {
+		return ""
+	}
+	return fmt.Sprintf("%s needs %d failure domains, and %s an OST that is up and takes new objects. Files stay mirrored until there are enough.",
+		code, domains, phrase.Count(s.FailureDomains, "has", "have"))
 }
 
 // UnfitCode counts the waiting files of one code and pool, which is empty for all OSTs.

@@ -1,5 +1,7 @@
 package redundancy
 
+import "cmp"
+
 // Status is the state of all files' copies, and of the work on them. A copy is usable if it is in sync and its OST is up.
 type Status struct {
 	// Counted is false until the MDT has looked at all files since its start, or since an OST came or went. The counts are outdated meanwhile.
@@ -71,6 +73,9 @@ type Move struct {
 func (s *Status) Mirrored() bool {
 	return s.DefaultCopies > 1 || s.Coding.Default != "" || s.DegradedFiles+s.FilesByCopies[2]+s.FilesByCopies[3] > 0
 }
+
+// NewCopies is how many copies a new file is written with whose layout does not say. A default code overrides DefaultCopies.
+func (s *Status) NewCopies() int { return cmp.Or(s.Coding.DefaultMirrors, s.DefaultCopies) }
 
 // Share is how much of the work is done, from 0 to 1.
 func (p Progress) Share() float64 {

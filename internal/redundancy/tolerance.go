@@ -1,7 +1,6 @@
 package redundancy
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"net"
@@ -37,7 +36,7 @@ func Tolerate(s *Status, group *membership.Status, ostHosts int) Tolerance {
 		return t
 	}
 	// While no file has objects, the answer is about the first one that will.
-	next := min(cmp.Or(s.Coding.DefaultMirrors, s.DefaultCopies), s.FailureDomains)
+	next := min(s.NewCopies(), s.FailureDomains)
 	t.Data = Margin{spare(s.FilesByCopies, next), spare(s.FilesByHosts, min(next, ostHosts))}
 	t.Margin = Margin{min(t.Metadata.Disks, t.Data.Disks), min(t.Metadata.Servers, t.Data.Servers)}
 	loss := "loss"
@@ -114,16 +113,25 @@ func metadataWeakness(group *membership.Status, m Margin) (cause, advice string)
 
 func (s *Status) weakness(m Margin) (cause, advice string) {
 	const status, domains = "See lctl rebuild_status.", "Have OSTs on two hosts or more, and no two failure domains on one host."
+	coded := s.Coding.CodedFiles > 0
 	switch single := s.FilesByCopies[1]; {
+	case s.FilesByCopies[0] > 0 && coded:
+		return files(s.FilesByCopies[0]) + " no usable copy now, or more objects missing than parity makes up for", status
 	case s.FilesByCopies[0] > 0:
 		return files(s.FilesByCopies[0]) + " no usable copy now", status
+	case single > s.DegradedFiles && s.Coding.InUse(): // A file with a code has more, unless it is degraded.
+		return files(single) + " one copy", "Mirror the files without an erasure code with lfs mirror extend -N=2, or give them one with lfs migrate --ec."
 	case single > s.DegradedFiles:
 		return files(single) + " one copy", "Mirror all files with lfs mirror extend -r -N=2 MOUNT."
+	case single > 0 && coded:
+		return files(single) + " one usable copy, or no parity to spare", status
 	case single > 0:
 		return files(single) + " one usable copy", status
+	case m.Disks > 0 && coded:
+		return "copies or erasure-coded objects of a file share a server", "Have no two failure domains on one host."
 	case m.Disks > 0:
 		return "copies of a file share a server", domains
-	case s.DefaultCopies > 1:
+	case s.NewCopies() > 1:
 		return "there are too few failure domains for copies", domains
 	}
 	return "the default is one copy of a file", "Mirror new files with lctl set_param -P 'lod.*.default_copies=2'."

@@ -59,3 +59,24 @@ func TestToleranceNamesLossThatHasHappened(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestToleranceOfCodedFiles(t *testing.T) {
+	type counts = [4]uint64
+	coded := Coding{CodedFiles: 9}
+	for name, c := range map[string]struct {
+		status Status
+		says   string
+	}{
+		"whole":           {Status{Coding: coded, FilesByCopies: counts{2: 9}, FilesByHosts: counts{2: 9}}, "Any 1 disk or any 1 server"},
+		"degraded":        {Status{Coding: coded, FilesByCopies: counts{1: 9}, DegradedFiles: 9}, "no parity to spare"},
+		"lost":            {Status{Coding: coded, FilesByCopies: counts{0: 9}}, "than parity makes up for"},
+		"a plain file":    {Status{Coding: coded, FilesByCopies: counts{1: 1, 2: 9}}, "the files without an erasure code"},
+		"a shared server": {Status{Coding: coded, FilesByCopies: counts{2: 9}, FilesByHosts: counts{1: 9}}, "coded objects of a file share"},
+		"one domain":      {Status{Coding: Coding{Default: "2+1", DefaultMirrors: 2}, FailureDomains: 1}, "too few failure domains"},
+	} {
+		c.status.Counted, c.status.DefaultCopies = true, 1
+		if got := Tolerate(&c.status, groupOn("abc"), 3); !strings.Contains(got.Summary+got.Advice, c.says) {
+			t.Errorf("%s: %+v, want %q", name, got, c.says)
+		}
+	}
+}

@@ -20,3 +20,14 @@ func Usable(available []uint64, copies int) uint64 {
 	}
 	return sum / left
 }
+
+// UsableByDefault is how many bytes of new files fit. coded says that they count as coded, because the domains can carry the default code.
+// That holds for large files: the first bytes of each stay mirrored.
+func (s *Status) UsableByDefault(available []uint64) (bytes uint64, coded bool) {
+	shards := s.Coding.DefaultDomains
+	data := shards - (s.Coding.DefaultMirrors - 1)
+	if s.Coding.Default == "" || len(available) < shards || data < 1 {
+		return Usable(available, s.NewCopies()), false
+	}
+	return Usable(available, shards) * uint64(data), true
+}

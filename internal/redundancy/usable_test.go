@@ -16,3 +16,24 @@ func TestUsable(t *testing.T) {
 		}
 	}
 }
+
+func TestUsableByDefault(t *testing.T) {
+	code := Coding{Default: "2+1", DefaultMirrors: 2, DefaultDomains: 3}
+	for name, c := range map[string]struct {
+		coding    Coding
+		available []uint64
+		want      uint64
+		coded     bool
+	}{
+		"no code":          {Coding{}, []uint64{30, 30, 30}, 90, false},
+		"a code":           {code, []uint64{30, 30, 30}, 60, true},
+		"a spare domain":   {code, []uint64{30, 30, 30, 30}, 80, true},
+		"a small domain":   {code, []uint64{30, 30, 10}, 20, true},
+		"too few for code": {code, []uint64{30, 30}, 30, false},
+	} {
+		s := Status{DefaultCopies: 1, Coding: c.coding}
+		if got, coded := s.UsableByDefault(c.available); got != c.want || coded != c.coded {
+			t.Errorf("%s: %d, %v", name, got, coded)
+		}
+	}
+}

@@ -119,6 +119,7 @@ func (s *session) printRebuild(r *redundancy.Status) {
 	if r.FilesLeft > 0 {
 		row("rebuild", progressText(r.Progress))
 	}
+	printCoding(&r.Coding, row)
 	for _, a := range r.Away {
 		if a.RebuildInSeconds > 0 {
 			a.Target += ", rebuild in " + seconds(a.RebuildInSeconds)

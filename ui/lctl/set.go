@@ -100,6 +100,9 @@ func (s *session) set(one setting, quiet bool) {
 	if slices.ContainsFunc(nodes, func(n param.Node) bool { return n.Name == snapshots.ScheduleParam && n.Err == nil }) {
 		s.say("note: this schedule is lost when the MDS restarts or another replica takes the lead; set it with -P to keep it")
 	}
+	if slices.ContainsFunc(nodes, func(n param.Node) bool { return n.Err == nil }) {
+		s.warnOfCode(one)
+	}
 }
 
 // refusal is why a value was not taken, as Lustre says it with our reason behind.
@@ -128,6 +131,7 @@ func (s *session) setPermanent(settings []setting, remove bool) error {
 		if remove {
 			continue
 		}
+		s.warnOfCode(one)
 		nodes := s.ask(func(p *param.Process) ([]param.Node, error) { return p.List(one.pattern, false) })
 		if !slices.ContainsFunc(nodes, func(n param.Node) bool { return n.Writable }) {
 			s.say("note: '%s' is kept, but no process of this host has such a parameter that can be set", one.pattern)
