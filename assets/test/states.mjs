@@ -39,9 +39,13 @@ await run({
   },
   async 'a rebuild shows its progress, and that nothing else may fail'() {
     await see('#redundancy', '1200 files have one usable copy')
-    await see('.findings', 'other copies serve its files')
+    await see('.findings', 'other copies or parity serve its files')
     await row('copying', (r) => r.Work === 'Rebuild' && r.Done.startsWith('25'))
     await pictures('rebuild')
+  },
+  async 'erasure coding shows what it saves, and which writers wait'() {
+    await see('#coding', 'Space saved')
+    await row('thaws', (r) => r.File === '/<b>cold</b>' && r.Done.startsWith('50'))
   },
   'a server goes and comes back': () =>
     withRefusals(async () => {

@@ -38,7 +38,7 @@ type Status struct {
 	// UnsettledFiles are being written, or their copies have not been found equal since.
 	UnsettledFiles uint64 `json:"unsettled_files"`
 	// Coding is about the files with an erasure code. In the counts above, a coded component has one copy more than it can lose objects.
-	Coding Coding `json:"erasure_coding,omitzero"`
+	Coding Coding `json:"erasure_coding,omitempty,omitzero"` // omitempty makes it optional in the OpenAPI document.
 	// Progress is that of the rebuild.
 	Progress
 	Away  []AwayOST `json:"away"`

@@ -39,13 +39,17 @@ type FilePart struct {
 	// Mirrors is how many copies it asks for, 0 if it does not say. Copies are then all its objects, and Objects the primary ones.
 	Mirrors int
 	Copies  []FileCopy
+	// Code is its erasure code K+M, or empty. CodeState is then "mirrored", "coding" or "coded". A coded part needs one copy of each stripe.
+	Code, CodeState string
+	// Parity is numbered on from the last stripe. An object that is lost has no target.
+	Parity []FileCopy
 }
 
 // FileCopy is one copy of a stripe.
 type FileCopy struct {
 	FileObject
 	Stripe, Mirror int
-	State          string // "sync", "failed", "stale" or "syncing"
+	State          string // "sync", "failed", "stale", "syncing" or, in a coded part, "lost"
 }
 
 // FileObject is a stripe: an object of a target.
@@ -97,6 +101,9 @@ type componentView struct {
 	Stripes     []stripeView `json:"stripes"` // empty until something is written there
 	Mirrors     int          `json:"mirrors,omitempty"`
 	Copies      []copyView   `json:"copies,omitempty"`
+	Code        string       `json:"code,omitempty"`
+	CodeState   string       `json:"codeState,omitempty"`
+	Parity      []copyView   `json:"parity,omitempty"`
 }
 
 type copyView struct {
@@ -162,6 +169,10 @@ func (f *File) view(at string) filesView {
 		cv.Mirrors = p.Mirrors
 		for _, o := range p.Copies {
 			cv.Copies = append(cv.Copies, copyView{stripeView{o.Stripe, o.Target, o.Object}, o.Mirror, o.State})
+		}
+		cv.Code, cv.CodeState = p.Code, p.CodeState
+		for _, o := range p.Parity {
+			cv.Parity = append(cv.Parity, copyView{stripeView{o.Stripe, o.Target, o.Object}, o.Mirror, o.State})
 		}
 		v.Components = append(v.Components, cv)
 	}

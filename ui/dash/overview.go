@@ -34,6 +34,8 @@ type overview struct {
 
 	// UsableBytes is how much more fits in files with the default number of copies. It is there with Redundancy.
 	UsableBytes *uint64 `json:"usableBytes,omitempty"`
+	// UsableCoded says that UsableBytes is for files that are coded with the default erasure code.
+	UsableCoded bool `json:"usableCoded,omitempty"`
 
 	// FirstSteps are there while a new file system lacks one of them.
 	FirstSteps []firstStep `json:"firstSteps,omitempty"`

@@ -148,6 +148,8 @@ func (w *world) self() (dash.Self, bool) {
 		Counted: true, DefaultCopies: 2, FailureDomains: 2, FilesByCopies: [4]uint64{1: 1200, 2: 90_000}, DegradedFiles: 1200,
 		Progress: redundancy.Progress{FilesLeft: 1200, BytesDone: 3 << 30, BytesLeft: 9 << 30, SecondsLeft: 95},
 		Away:     []redundancy.AwayOST{{Target: "strake-OST0001"}},
+		Coding: redundancy.Coding{CodedFiles: 800, SavedBytes: 6 << 30, WaitingFiles: 40,
+			Thaws: []redundancy.Thaw{{File: "/<b>cold</b>", BytesDone: 1 << 30, BytesLeft: 1 << 30, Seconds: 3}}},
 	}}, true
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/health"
-	"github.com/strakefs/strake/internal/redundancy"
 )
 
 // ownCopies is the report of this process. Its connections are read only where they matter, since there is one for each OST.
@@ -37,7 +36,15 @@ func (f *feed) addRedundancy(o *overview, now time.Time) {
 	}
 	o.cluster.SetCopies(copies, group)
 	o.Redundancy = o.cluster.Redundancy
-	if o.Redundancy == nil || o.Space == nil {
+	if o.Redundancy == nil {
+		return
+	}
+	coding := &o.Redundancy.Status.Coding
+	coding.Thaws = slices.Clone(coding.Thaws) // They are the report's.
+	for i := range coding.Thaws {
+		coding.Thaws[i].File = printable(coding.Thaws[i].File)
+	}
+	if o.Space == nil {
 		return
 	}
 	available := map[string]uint64{} // by failure domain
@@ -46,7 +53,8 @@ func (f *feed) addRedundancy(o *overview, now time.Time) {
 			available[t.FailureDomain] += t.Space.AvailBytes
 		}
 	}
-	o.UsableBytes = new(redundancy.Usable(slices.Collect(maps.Values(available)), o.Redundancy.Status.DefaultCopies))
+	usable, coded := o.Redundancy.Status.UsableByDefault(slices.Collect(maps.Values(available)))
+	o.UsableBytes, o.UsableCoded = &usable, coded
 	for _, name := range o.Redundancy.Unneeded {
 		if s := o.cluster.Target(name).Space; s != nil {
 			o.Space.TotalBytes -= s.TotalBytes

@@ -19,6 +19,9 @@ type settingsChange struct {
 	RebuildDelaySec amount `json:"rebuildDelaySec,omitempty"`
 	RebuildRateMiB  amount `json:"rebuildRateMiB,omitempty"`
 	RebuildThreads  amount `json:"rebuildThreads,omitempty"`
+	// DefaultEC is K+M, or none.
+	DefaultEC  string `json:"defaultEc,omitempty"`
+	ECDelaySec amount `json:"ecDelaySec,omitempty"`
 }
 
 // setting is a numeric parameter of the MDT. Its bounds are checked here for the preview.
@@ -34,6 +37,7 @@ func (q *settingsChange) settings() []setting {
 		{"rebuildDelaySec", "Rebuild after", "lod.*.rebuild_delay", q.RebuildDelaySec, 0, math.MaxInt32},
 		{"rebuildRateMiB", "Rebuild rate in MiB/s", "lod.*.rebuild_rate_mb", q.RebuildRateMiB, 0, 1 << 20},
 		{"rebuildThreads", "Rebuild threads", "lod.*.rebuild_threads", q.RebuildThreads, 1, 32},
+		{"ecDelaySec", "Code a file after", "lod.*.ec_delay", q.ECDelaySec, 0, math.MaxInt32},
 	}
 }
 
@@ -44,13 +48,33 @@ func (s *Server) number(pattern string) uint64 {
 }
 
 func (s *Server) planSettings(c echo.Context, q *settingsChange, p *plan) error {
-	return s.planNumbers(c, q.settings(), p)
+	if q.DefaultEC == "" {
+		return s.planNumbers(c, q.settings(), p)
+	}
+	value := strings.TrimSpace(q.DefaultEC)
+	p.Note = "Existing files keep their layout; lfs migrate changes it."
+	if value != "none" {
+		code, err := layout.ParseCode(value)
+		if err != nil {
+			return invalid("Erasure code: %v", err)
+		}
+		value = code.String()
+		if r := s.feed.self().Redundancy; r != nil {
+			p.Note = strings.TrimSpace(r.CodeWarning(value, code.Domains()) + " " + p.Note)
+		}
+	}
+	p.add("Erasure code of a new file", s.defaultCode(), value)
+	return s.planNumbers(c, q.settings(), p, stats.Setting{Pattern: defaultCodeParam, Value: value})
 }
 
-// planNumbers sets parameters of the MDT permanently.
-func (s *Server) planNumbers(c echo.Context, settings []setting, p *plan) error {
-	var changes []stats.Setting
-	words := []string{"lctl", "set_param", "-P"}
+const defaultCodeParam = "lod.*.default_ec"
+
+func (s *Server) defaultCode() string {
+	return strings.TrimSpace(textAt(s.opts.Registry, defaultCodeParam))
+}
+
+// planNumbers sets parameters of the MDT permanently. changes are further ones, which are checked and in the plan already.
+func (s *Server) planNumbers(c echo.Context, settings []setting, p *plan, changes ...stats.Setting) error {
 	for _, one := range settings {
 		parse, say := parseCount, countText
 		if strings.HasSuffix(one.key, "Sec") {
@@ -67,21 +91,26 @@ func (s *Server) planNumbers(c echo.Context, settings []setting, p *plan) error 
 		case *n < one.least || *n > one.most:
 			return invalid("%s: want %s to %s", one.what, say(one.least), say(one.most))
 		case one.key == "copies":
-			p.Note = "Existing files keep their copies; lfs mirror extend -r adds more."
+			p.Note = strings.TrimSpace(p.Note + " Existing files keep their copies; lfs mirror extend -r adds more.")
 			if r := s.feed.self().Redundancy; r != nil && *n > uint64(max(r.FailureDomains, 1)) {
 				p.Note += " With only " + count(r.FailureDomains, "failure domain", "failure domains") + ", new files will be degraded."
 			}
 		}
 		p.add(one.what, say(s.number(one.pattern)), say(*n))
-		for _, have := range s.opts.Registry.Permanent() { // An entry in another spelling could override a new one.
-			if path.Ext(have.Pattern) == path.Ext(one.pattern) && textAt(s.opts.Registry, have.Pattern) != "" {
-				one.pattern = have.Pattern
-			}
-		}
-		changes, words = append(changes, stats.Setting{Pattern: one.pattern, Value: countText(*n)}), append(words, one.pattern+"="+countText(*n))
+		changes = append(changes, stats.Setting{Pattern: one.pattern, Value: countText(*n)})
 	}
 	if len(changes) == 0 {
 		return invalid("no setting is changed")
+	}
+	words := []string{"lctl", "set_param", "-P"}
+	for i := range changes {
+		one := &changes[i]
+		for _, have := range s.opts.Registry.Permanent() { // An entry in another spelling could override a new one.
+			if path.Ext(have.Pattern) == path.Ext(one.Pattern) && textAt(s.opts.Registry, have.Pattern) != "" {
+				one.Pattern = have.Pattern
+			}
+		}
+		words = append(words, one.Pattern+"="+one.Value)
 	}
 	p.Command = shellLine(words...)
 	p.run = func(context.Context) error {

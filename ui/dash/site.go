@@ -59,7 +59,9 @@ type siteView struct {
 	NodemapsActive bool                         `json:"nodemapsActive"`
 	// Settings has the keys of settingsChange.
 	Settings map[string]uint64 `json:"settings"`
-	Backups  Backups           `json:"backups"`
+	// DefaultEC is the erasure code of new files: K+M, or none.
+	DefaultEC string  `json:"defaultEc,omitempty"`
+	Backups   Backups `json:"backups"`
 	// Backup and Rebalance are the last orders, with "state" and, after a failure, "error".
 	Backup    map[string]string `json:"backup"`
 	Rebalance map[string]string `json:"rebalance"`
@@ -108,6 +110,7 @@ func (s *Server) getCluster(c echo.Context) error {
 		NodemapsActive: textAt(s.opts.Registry, "nodemap.active") == "1", Settings: map[string]uint64{},
 		Backups: *cmp.Or(s.feed.self().Backups, &Backups{}),
 		Backup:  s.jobFields(backupJob(s.feed.self().FSName)), Rebalance: s.jobFields(rebalanceJob)}
+	v.DefaultEC = s.defaultCode()
 	for _, one := range new(settingsChange).settings() {
 		v.Settings[one.key] = s.number(one.pattern)
 	}

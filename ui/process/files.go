@@ -59,16 +59,56 @@ func (p *Process) partOf(c *layout.Component) dash.FilePart {
 	if c.Extent.End != extent.EOF {
 		part.End = c.Extent.End
 	}
-	object := func(s layout.Stripe) dash.FileObject {
-		return dash.FileObject{Target: server.OSTName(p.cfg.FSName, uint32(s.OST)), Object: fmt.Sprint(s.Object)}
-	}
 	for _, s := range c.Stripes {
-		part.Objects = append(part.Objects, object(s))
+		part.Objects = append(part.Objects, objectOf(p.cfg.FSName, s))
 	}
 	for _, o := range c.Copies {
-		part.Copies = append(part.Copies, dash.FileCopy{FileObject: object(o.Stripe), Stripe: int(o.Index), Mirror: int(o.Mirror), State: o.State.String()})
+		part.Copies = append(part.Copies, copyOf(p.cfg.FSName, o))
 	}
+	addCode(&part, p.cfg.FSName, c)
 	return part
+}
+
+func objectOf(fsName string, s layout.Stripe) dash.FileObject {
+	return dash.FileObject{Target: server.OSTName(fsName, uint32(s.OST)), Object: fmt.Sprint(s.Object)}
+}
+
+func copyOf(fsName string, o layout.Copy) dash.FileCopy {
+	return dash.FileCopy{FileObject: objectOf(fsName, o.Stripe), Stripe: int(o.Index), Mirror: int(o.Mirror), State: o.State.String()}
+}
+
+// addCode adds a component's erasure code, if it has one, to a part that has its copies.
+func addCode(part *dash.FilePart, fsName string, c *layout.Component) {
+	const lost = "lost"
+	if c.Code.IsZero() {
+		return
+	}
+	part.Code, part.CodeState = c.Code.String(), "mirrored"
+	if c.Seal == nil {
+		return
+	}
+	part.CodeState = "coding"
+	if c.Coded() {
+		part.CodeState = "coded"
+		for i := range part.Copies {
+			if o := &part.Copies[i]; c.Seal.Shards[o.Stripe].Lost {
+				o.State = lost
+			}
+		}
+	}
+	for _, o := range c.Seal.Objects {
+		if c.IsParity(o.Index) {
+			part.Parity = append(part.Parity, copyOf(fsName, o))
+		} else {
+			part.Copies = append(part.Copies, copyOf(fsName, o))
+		}
+	}
+	for i := range c.SetCount() * int(c.Code.Parity) {
+		index := len(c.Stripes) + i
+		if c.Coded() && !slices.ContainsFunc(part.Parity, func(o dash.FileCopy) bool { return o.Stripe == index }) {
+			part.Parity = append(part.Parity, dash.FileCopy{Stripe: index, State: lost})
+		}
+	}
 }
 
 // typeOf says what the S_IFMT bits of a mode mean.

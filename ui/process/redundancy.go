@@ -31,6 +31,7 @@ func redundancyFigures(s *redundancy.Status, m redundancy.Margin) []stats.Figure
 		{Name: "rebuild_left_files", Value: float64(s.FilesLeft)},
 		{Name: "rebuild_left_bytes", Value: float64(s.BytesLeft)},
 	}
+	all = append(all, codingFigures(&s.Coding)...)
 	if !s.Counted {
 		return all
 	}
@@ -38,4 +39,33 @@ func redundancyFigures(s *redundancy.Status, m redundancy.Margin) []stats.Figure
 		all = append(all, stats.Figure{Name: "files", Labels: []stats.Label{{Name: "copies", Value: strconv.Itoa(copies)}}, Value: float64(n)})
 	}
 	return append(all, stats.Figure{Name: "tolerated_disks", Value: float64(m.Disks)}, stats.Figure{Name: "tolerated_servers", Value: float64(m.Servers)})
+}
+
+// codingFigures are there while erasure coding is in use.
+func codingFigures(c *redundancy.Coding) []stats.Figure {
+	if !c.InUse() {
+		return nil
+	}
+	var unfit, thawLeft uint64
+	var longest int64
+	for _, u := range c.Unfit {
+		unfit += u.Files
+	}
+	for _, t := range c.Thaws {
+		thawLeft += t.BytesLeft
+		longest = max(longest, t.Seconds)
+	}
+	flag := map[bool]float64{true: 1}
+	return []stats.Figure{
+		{Name: "ec_coded_files", Value: float64(c.CodedFiles)},
+		{Name: "ec_saved_bytes", Value: float64(c.SavedBytes)},
+		{Name: "ec_waiting_files", Value: float64(c.WaitingFiles)},
+		{Name: "ec_unfit_files", Value: float64(unfit)},
+		{Name: "ec_mismatch_files", Value: float64(c.MismatchFiles)},
+		{Name: "ec_paused", Value: flag[c.Paused]},
+		{Name: "ec_hurried", Value: flag[c.Hurried]},
+		{Name: "ec_thawing_files", Value: float64(len(c.Thaws))},
+		{Name: "ec_thaw_left_bytes", Value: float64(thawLeft)},
+		{Name: "ec_thaw_longest_seconds", Value: float64(longest)},
+	}
 }

@@ -131,11 +131,29 @@ export interface Clients {
   more?: number
 }
 
+export interface Coding {
+  coded_files: number
+  default?: string
+  default_domains?: number
+  default_mirrors?: number
+  hurried?: boolean
+  mismatch_files?: number
+  mismatches?: string[]
+  paused?: boolean
+  saved_bytes: number
+  thaws?: Thaw[]
+  unfit?: UnfitCode[]
+  waiting_files: number
+}
+
 export interface Component {
+  code?: string
+  codeState?: string
   copies?: Copy[]
   end?: number
   mirrors?: number
   onMdt?: boolean
+  parity?: Copy[]
   pool?: string
   start: number
   stripeCount: number
@@ -619,6 +637,7 @@ export interface Overview {
   targets: Target[]
   traffic?: Traffic
   usableBytes?: number
+  usableCoded?: boolean
 }
 
 export interface Param {
@@ -825,6 +844,7 @@ export interface RebuildStatus {
   counted: boolean
   default_copies: number
   degraded_files: number
+  erasure_coding?: Coding
   failure_domains: number
   files_by_copies: [number, number, number, number]
   files_by_hosts: [number, number, number, number]
@@ -961,6 +981,8 @@ export interface Setting {
 
 export interface SettingsChange {
   copies?: number | string
+  defaultEc?: string
+  ecDelaySec?: number | string
   rebuildDelaySec?: number | string
   rebuildRateMiB?: number | string
   rebuildThreads?: number | string
@@ -972,6 +994,7 @@ export interface Site {
   atMs: number
   backup: Record<string, string>
   backups: Backups
+  defaultEc?: string
   maintenance?: MaintenanceWindow
   nodemaps: Record<string, Record<string, string>>
   nodemapsActive: boolean
@@ -1118,6 +1141,13 @@ export interface Targets {
   targets: TargetCard[]
 }
 
+export interface Thaw {
+  bytes_done: number
+  bytes_left: number
+  file: string
+  seconds: number
+}
+
 export interface Tick {
   clients?: Clients
   hashtables?: HashTables
@@ -1179,6 +1209,14 @@ export interface TrashEntry {
 export interface TrashSettings {
   enabled?: number | string
   maxAgeSec?: number | string
+}
+
+export interface UnfitCode {
+  code: string
+  files: number
+  has_domains: number
+  needs_domains: number
+  pool?: string
 }
 
 export interface Upkeep {

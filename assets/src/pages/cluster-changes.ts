@@ -46,6 +46,12 @@ export const copies = (site: Site): Change =>
     { name: 'copies', label: 'Copies of a new file', value: String(site.settings.copies), options: choices(['1', '2', '3']) },
   ])
 
+export const coding = (site: Site): Change =>
+  settings('Erasure code', 'New files are written as mirrors, and coded when they are cold. K+M survives M failures, and needs K+M failure domains.', [
+    { name: 'defaultEc', label: 'K+M, such as 4+2, or none', value: site.defaultEc ?? 'none', wide: true },
+    { name: 'ecDelaySec', label: 'After a file has had no writer for', value: exactSeconds(site.settings.ecDelaySec ?? 0), wide: true },
+  ])
+
 export const rebuild = ({ settings: s }: Site): Change =>
   settings('Rebuild', 'To rebuild the copies of a dead OST at once, drain it. A rate of 0 has no fixed bound.', [
     { name: 'rebuildDelaySec', label: 'After an OST is down for', value: exactSeconds(s.rebuildDelaySec ?? 0), wide: true },

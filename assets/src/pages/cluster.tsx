@@ -67,6 +67,8 @@ function Protection({ site }: { site: Site }) {
   const { backups: b, settings: s } = site
   const copies = useStore(live).overview?.redundancy?.status
   const balancing = site.rebalance.state === 'running'
+  const code = site.defaultEc === 'none' ? undefined : site.defaultEc
+  const gets = code ? `the erasure code ${code}, and is mirrored until it has had no writer for ${duration(s.ecDelaySec ?? 0)}` : plural(s.copies ?? 1, 'copy', 'copies')
   const line = (name: string, changes: Record<string, Change>, words: ComponentChildren, problem?: string) => (
     <li aria-label={name}><b>{name}</b><p>{words} {problem && <span class="problem">{problem}</span>}</p>{actions(changes)}</li>
   )
@@ -76,7 +78,7 @@ function Protection({ site }: { site: Site }) {
     <Panel id="protection" title="Protection and upkeep">
       <ul class="lines">
         {line('Backups', { 'Back up now': change.backup(b) }, `${newest} ${schedule}`, site.backup.error ?? b.problem)}
-        {line('Copies', { Change: change.copies(site) }, `A new file gets ${plural(s.copies ?? 1, 'copy', 'copies')}.${copies ? ` The OSTs are in ${plural(copies.failure_domains, 'failure domain')}.` : ''}`)}
+        {line('Copies', { Change: change.copies(site), 'Erasure code': change.coding(site) }, `A new file gets ${gets}.${copies ? ` The OSTs are in ${plural(copies.failure_domains, 'failure domain')}.` : ''}`)}
         {line('Rebuild', { Change: change.rebuild(site) }, `${copies?.files_left ? `${plural(copies.files_left, 'file')} and ${bytes(copies.bytes_left)} left.` : 'Idle.'} It begins when an OST has been down for ${duration(s.rebuildDelaySec ?? 0)}.`)}
         {line('Scrub', { 'Start or stop': change.scrub(site) }, <>Each target verifies its checksums regularly. <a href="#/targets">Targets</a> has the results.</>)}
         {line('Rebalance', balancing ? { Stop: change.rebalance('stop') } : { Start: change.rebalance('start') }, balancing ? 'Running.' : site.rebalance.files_done ? `The last one moved ${plural(Number(site.rebalance.files_done), 'file')}.` : 'Evens out how full the OSTs are.', site.rebalance.error)}

@@ -10,7 +10,7 @@ import { useStore } from '../lib/store'
 import type { Node, Operation, Overview } from '../lib/types'
 import { eventColumns } from './events'
 import { FirstSteps } from './first-steps'
-import { RedundancyPanels } from './redundancy'
+import { newCopies, RedundancyPanels } from './redundancy'
 import { Replicas } from './replicas'
 import { targetColumns, troubleFirst } from './targets'
 
@@ -44,7 +44,7 @@ export function OverviewPage() {
   const { overview: o, health } = useStore(live)
   if (!o || !health) return <Waiting />
   const json = api('overview')
-  const copies = o.redundancy?.status.default_copies ?? 1
+  const copies = o.redundancy ? newCopies(o.redundancy.status) : 1
   const servers: Column<Node>[] = [
     text('Server', 240, (n) => n.node ?? n.host),
     state(() => 'reporting', () => 'ok'),
@@ -59,7 +59,7 @@ export function OverviewPage() {
         <Cell name="Raw space used" value={o.space && fullness(o.space)} say={percent}>
           {o.space && `${bytes(o.space.totalBytes - o.space.freeBytes)}, ${bytes(o.space.availBytes)} left`}
         </Cell>
-        <Cell name="Usable space left" value={o.usableBytes} say={bytes}>{`with ${plural(copies, 'copy', 'copies')} of a file`}</Cell>
+        <Cell name="Usable space left" value={o.usableBytes} say={bytes}>{o.usableCoded ? `for large files, once coded ${o.redundancy?.status.erasure_coding?.default}` : `with ${plural(copies, 'copy', 'copies')} of a file`}</Cell>
         <SeriesCell name="Reading" series="read" say={rate} />
         <SeriesCell name="Writing" series="write" say={rate} />
         <SeriesCell name="Metadata" series="ops" say={perSecond} />

@@ -4,6 +4,7 @@ import { figure, share, Table, text, type Column } from '../components/table'
 import { Cell } from '../components/verdict'
 import { age, bytes, count, plural } from '../lib/format'
 import type { Progress, Redundancy } from '../lib/types'
+import { CodingPanels } from './coding'
 
 type Work = Progress & { name: string }
 
@@ -18,6 +19,9 @@ const columns: Column<Work>[] = [
   figure('Copied', (w) => w.bytes_done, bytes),
 ]
 
+/** How many copies a new file is written with. A default erasure code overrides default_copies. */
+export const newCopies = (s: Redundancy['status']): number => s.erasure_coding?.default_mirrors ?? s.default_copies
+
 /** What can fail without loss, and how far rebuilds, drains and a rebalance are. */
 export function RedundancyPanels({ of: { status: s, tolerance: t }, json }: { of: Redundancy; json: string }) {
   const work: Work[] = s.moves.map((m) => ({ ...m, name: m.target ? `Drain ${m.target}` : 'Rebalance' }))
@@ -25,9 +29,11 @@ export function RedundancyPanels({ of: { status: s, tolerance: t }, json }: { of
   const look = !s.counted ? 'busy' : s.lost_files > 0 ? 'bad' : s.degraded_files > 0 ? 'warn' : t.servers > 0 ? 'ok' : 'idle'
   const known = (n: number): number | undefined => (s.counted ? n : undefined)
   const [, one = 0, two = 0, three = 0] = s.files_by_copies
+  const coded = Boolean(s.erasure_coding?.coded_files)
+  const byDefault = s.erasure_coding?.default ? `erasure code ${s.erasure_coding.default}` : plural(s.default_copies, 'copy', 'copies')
   return (
     <>
-      <Panel id="redundancy" title="Redundancy" note={`${plural(s.default_copies, 'copy', 'copies')} by default, ${plural(s.failure_domains, 'failure domain')}`} json={json}>
+      <Panel id="redundancy" title="Redundancy" note={`${byDefault} by default, ${plural(s.failure_domains, 'failure domain')}`} json={json}>
         <div class="redundancy">
           <div class="redundancy-summary">
             <Glyph look={look} />
@@ -36,12 +42,13 @@ export function RedundancyPanels({ of: { status: s, tolerance: t }, json }: { of
           <dl class="headline">
             <Cell name="Disks that can fail" value={known(t.disks)}>{s.counted && `MDT ${t.metadata.disks}, OSTs ${t.data.disks}`}</Cell>
             <Cell name="Servers that can fail" value={known(t.servers)}>{s.counted && `MDS ${t.metadata.servers}, OSS ${t.data.servers}`}</Cell>
-            <Cell name="Redundant files" value={known(two + three)}>{s.counted && `${count(one)} with one copy`}</Cell>
-            <Cell name="Degraded files" value={s.degraded_files}>{count(s.lost_files)} without a copy</Cell>
+            <Cell name="Redundant files" value={known(two + three)}>{s.counted && `${count(one)} with ${coded ? 'nothing to spare' : 'one copy'}`}</Cell>
+            <Cell name="Degraded files" value={s.degraded_files}>{count(s.lost_files)} {coded ? 'unusable' : 'without a copy'}</Cell>
           </dl>
         </div>
       </Panel>
       {work.length > 0 && <Table id="copying" title="Copying" json={json} rows={work} columns={columns} />}
+      {s.erasure_coding && <CodingPanels of={s.erasure_coding} json={json} />}
     </>
   )
 }
