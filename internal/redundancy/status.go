@@ -71,7 +71,7 @@ type Move struct {
 
 // Mirrored reports whether anybody has asked for copies.
 func (s *Status) Mirrored() bool {
-	return s.DefaultCopies > 1 || s.Coding.Default != "" || s.DegradedFiles+s.FilesByCopies[2]+s.FilesByCopies[3] > 0
+	return s.DefaultCopies > 1 || s.Coding.InUse() || s.DegradedFiles+s.FilesByCopies[2]+s.FilesByCopies[3] > 0
 }
 
 // NewCopies is how many copies a new file is written with whose layout does not say. A default code overrides DefaultCopies.
