@@ -22,7 +22,8 @@ func unfitCodes(s *redundancy.Status) []admin.Finding {
 		parts = append(parts, fmt.Sprintf("%s mirrored (%s needs %d, %s has %d)",
 			phrase.Count(u.Files, "file stays", "files stay"), u.Code, u.Needs, where, u.Has))
 	}
-	if c := &s.Coding; defaultIsUnfit(s) {
+	if defaultIsUnfit(s) {
+		c := &s.Coding
 		parts = append(parts, fmt.Sprintf("new files stay mirrored (default_ec=%s needs %d, it has %d)", c.Default, c.DefaultDomains, s.FailureDomains))
 	}
 	if len(parts) == 0 {

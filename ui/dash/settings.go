@@ -63,14 +63,14 @@ func (s *Server) planSettings(c echo.Context, q *settingsChange, p *plan) error 
 			p.Note = strings.TrimSpace(r.CodeWarning(value, code.Domains()) + " " + p.Note)
 		}
 	}
-	p.add("Erasure code of a new file", s.defaultCode(), value)
+	p.add("Erasure code of a new file", defaultCode(s.opts.Registry), value)
 	return s.planNumbers(c, q.settings(), p, stats.Setting{Pattern: defaultCodeParam, Value: value})
 }
 
 const defaultCodeParam = "lod.*.default_ec"
 
-func (s *Server) defaultCode() string {
-	return strings.TrimSpace(textAt(s.opts.Registry, defaultCodeParam))
+func defaultCode(r *stats.Registry) string {
+	return strings.TrimSpace(textAt(r, defaultCodeParam))
 }
 
 // planNumbers sets parameters of the MDT permanently. changes are further ones, which are checked and in the plan already.

@@ -110,7 +110,7 @@ func (s *Server) getCluster(c echo.Context) error {
 		NodemapsActive: textAt(s.opts.Registry, "nodemap.active") == "1", Settings: map[string]uint64{},
 		Backups: *cmp.Or(s.feed.self().Backups, &Backups{}),
 		Backup:  s.jobFields(backupJob(s.feed.self().FSName)), Rebalance: s.jobFields(rebalanceJob)}
-	v.DefaultEC = s.defaultCode()
+	v.DefaultEC = defaultCode(s.opts.Registry)
 	for _, one := range new(settingsChange).settings() {
 		v.Settings[one.key] = s.number(one.pattern)
 	}
