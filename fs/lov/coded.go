@@ -106,7 +106,7 @@ func (o *coded) read(ctx context.Context, sp *span, b []byte, off uint64, paged 
 
 // readData reads bytes that lie within the stripe's length.
 func (o *coded) readData(ctx context.Context, sp *span, b []byte, off uint64) error {
-	var d decoding
+	d := decoding{set: o.set}
 	defer d.release()
 	for {
 		if !d.failed.has(o.shard) {
@@ -171,17 +171,13 @@ func (o *coded) glimpse(ctx context.Context, sp *span) (Sizes, error) {
 }
 
 func (o *coded) glimpseUnlocked(_ context.Context, sl *slot) (Sizes, error) {
-	blocks := o.usage().Blocks
+	blocks := sl.usage().Blocks
 	s := Sizes{Size: sl.c.FileSize(sl.s, o.length()), Blocks: blocks, Written: blocks, Held: true}
 	if ns := sl.c.Seal.MtimeNs; ns != 0 {
 		s.Mtime = attr.TimeOf(time.Unix(0, ns))
 		s.Ctime = s.Mtime
 	}
 	return s, nil
-}
-
-func (o *coded) usage() osc.Usage {
-	return osc.Usage{Blocks: o.set.c.BlocksAt(o.set.Index(o.shard)), Sure: true}
 }
 
 // Version is 0, as the MDT counts it. Whoever changes the bytes has to thaw them first, which gives the stripe a version again.

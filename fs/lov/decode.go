@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/osc"
@@ -112,11 +111,9 @@ var (
 	errTooFewShards = status.Errorf(status.IO, "more objects of a coded component are lost or damaged than it has parity: see 'lctl rebuild_status'")
 )
 
-// shardBuffers has the memory for the shards that are read to be decoded.
-var shardBuffers = sync.Pool{New: func() any { return new([]byte) }}
-
-// decoding is what one read has learnt of the shards. The zero value is ready, and release follows.
+// decoding is what one read has learnt of the shards. release follows.
 type decoding struct {
+	set *codedSet
 	// failed shards have given an error. read has the bytes of those in have.
 	failed, have shardSet
 	read         []shardRead
@@ -138,7 +135,7 @@ func (d *decoding) noteFailure(shard int, err error) {
 
 func (d *decoding) release() {
 	for _, r := range d.read {
-		shardBuffers.Put(r.buffer)
+		d.set.v.f.set.shardBuffers.Put(r.buffer)
 	}
 	d.read, d.have = nil, 0
 }
@@ -148,8 +145,11 @@ func (d *decoding) keep(r shardRead) {
 	d.have |= 1 << r.shard
 }
 
-func newShardRead(shard, n int) shardRead {
-	buffer := shardBuffers.Get().(*[]byte)
+func (d *decoding) newRead(shard, n int) shardRead {
+	buffer, _ := d.set.v.f.set.shardBuffers.Get().(*[]byte)
+	if buffer == nil {
+		buffer = new([]byte)
+	}
 	*buffer = slices.Grow((*buffer)[:0], n)[:n]
 	return shardRead{shard: shard, buffer: buffer}
 }
@@ -159,7 +159,7 @@ func (d *decoding) step(ctx context.Context, o *coded, b []byte, off uint64) err
 	s := o.set
 	for shard := range int(s.Data) { // A shard is known to be zeros behind its end, wherever its object is.
 		if !d.have.has(shard) && s.within(shard, off, len(b)) == 0 {
-			d.keep(newShardRead(shard, 0))
+			d.keep(d.newRead(shard, 0))
 		}
 	}
 	needed, candidates := int(s.Data)-len(d.read), s.byHealth(d.failed|d.have|1<<o.shard)
@@ -173,7 +173,7 @@ func (d *decoding) step(ctx context.Context, o *coded, b []byte, off uint64) err
 	if !d.failed.has(o.shard) && s.usable(o.shard) != nil {
 		spare = slices.Insert(spare, 0, o.shard)
 	}
-	if err := d.fetch(ctx, s, candidates[:needed], spare, off, len(b)); err != nil {
+	if err := d.fetch(ctx, candidates[:needed], spare, off, len(b)); err != nil {
 		return err
 	}
 	return d.apply(o, b)
@@ -192,12 +192,13 @@ func (d *decoding) insist(ctx context.Context, o *coded, b []byte, off uint64) e
 }
 
 // fetch reads n bytes at off of some shards in parallel. It gives up on one when a spare one would serve better.
-func (d *decoding) fetch(ctx context.Context, s *codedSet, shards, spare []int, off uint64, n int) error {
+func (d *decoding) fetch(ctx context.Context, shards, spare []int, off uint64, n int) error {
+	s := d.set
 	alternatives := osc.Alternatives{Limit: osc.Slow}
 	s.offer(&alternatives, spare)
 	reads := make([]shardRead, len(shards))
 	for i, shard := range shards {
-		reads[i] = newShardRead(shard, s.within(shard, off, n))
+		reads[i] = d.newRead(shard, s.within(shard, off, n))
 	}
 	shared := withoutParking(ctx)
 	_ = fanOut(reads, func(r *shardRead) error { // The errors are in reads.
@@ -219,7 +220,7 @@ func (d *decoding) fetch(ctx context.Context, s *codedSet, shards, spare []int, 
 			fatal = cmp.Or(fatal, r.err)
 		}
 		again = errOtherShards
-		shardBuffers.Put(r.buffer)
+		d.set.v.f.set.shardBuffers.Put(r.buffer)
 	}
 	return cmp.Or(fatal, again)
 }

@@ -239,8 +239,6 @@ func (m *mirror) reader(off uint64) *osc.Object {
 	return &m.members[i].Object
 }
 
-func (m *mirror) usage() osc.Usage { return usageOf(m.reader(0)) }
-
 func (m *mirror) reachable() bool { return slices.ContainsFunc(m.members, (*member).answers) }
 
 func (m *mirror) advise(ctx context.Context, drop bool, e extent.Extent) error {

@@ -48,10 +48,8 @@ type object interface {
 // striped is what the object of a stripe has besides, because its bytes lie on OSTs. It hides how many copies there are,
 // and which of them are in use.
 type striped interface {
-	// reader is the OST object that a read at off would go to, nil if there is none. It serves read-ahead.
+	// reader is the OST object that a read at off would go to, nil if there is none. It serves read-ahead and knows the usage.
 	reader(off uint64) *osc.Object
-	// usage is what is known of the stripe's blocks.
-	usage() osc.Usage
 	// reachable reports whether an OST answers that can be read.
 	reachable() bool
 	// failed is the set of the object's copies that are on a call's list of failures.
@@ -132,3 +130,14 @@ func (sl *slot) fileOffset(off uint64) uint64 {
 
 // glimpseStripe is striped.glimpseUnlocked of the slot's object.
 func (sl *slot) glimpseStripe(ctx context.Context) (Sizes, error) { return sl.glimpseUnlocked(ctx, sl) }
+
+// usage is what is known of a stripe's blocks. The layout has those of a coded one.
+func (sl *slot) usage() osc.Usage {
+	if sl.c.Coded() {
+		return osc.Usage{Blocks: sl.c.BlocksAt(sl.s), Sure: true}
+	}
+	if o := sl.reader(0); o != nil {
+		return o.Usage()
+	}
+	return osc.Usage{}
+}

@@ -42,11 +42,13 @@ type Set struct {
 	pins     sync.Pool     // of *pins
 	watches  sync.Pool     // of *Watch
 	copyPins sync.Pool     // of *copyPins
-	copies   Copies        // nil: no file is mirrored
-	codes    Codes         // nil: no file has an erasure code
-	spread   uint16        // random, so that clients begin their reads on different copies
-	limits   atomic.Pointer[ReadAhead]
-	ahead    readAheadStats
+	// shardBuffers has a *[]byte for each shard that is read to be decoded.
+	shardBuffers sync.Pool
+	copies       Copies // nil: no file is mirrored
+	codes        Codes  // nil: no file has an erasure code
+	spread       uint16 // random, so that clients begin their reads on different copies
+	limits       atomic.Pointer[ReadAhead]
+	ahead        readAheadStats
 
 	// permitsOf and reissued are set by SetPermits and SetReissued.
 	permitsOf atomic.Pointer[func(fid.FID) *permit.Ring]

@@ -119,13 +119,3 @@ func (o stripeObject) awaitKilled(ctx context.Context) error {
 }
 
 func (o stripeObject) sync(ctx context.Context) error { return o.Sync(ctx) }
-
-func (o stripeObject) usage() osc.Usage { return usageOf(o.reader(0)) }
-
-// usageOf is the usage of an object, or that nothing is known for nil.
-func usageOf(o *osc.Object) osc.Usage {
-	if o == nil {
-		return osc.Usage{}
-	}
-	return o.Usage()
-}

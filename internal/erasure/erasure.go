@@ -2,32 +2,17 @@ package erasure
 
 import (
 	"fmt"
-	"sync"
 
 	"github.com/klauspost/reedsolomon"
 	"github.com/strakefs/strake/fs/layout"
 )
-
-// encoders has a reedsolomon.Encoder for each layout.Code that has been used.
-var encoders sync.Map
-
-func encoderOf(code layout.Code) (reedsolomon.Encoder, error) {
-	if e, ok := encoders.Load(code); ok {
-		return e.(reedsolomon.Encoder), nil
-	}
-	e, err := reedsolomon.New(int(code.Data), int(code.Parity), reedsolomon.WithCauchyMatrix(), reedsolomon.WithMaxGoroutines(1))
-	if err == nil {
-		encoders.Store(code, e)
-	}
-	return e, err
-}
 
 // Recipe has a factor for each source.
 type Recipe []byte
 
 // NewRecipe returns the recipe that makes the shard target from sources, which are code.Data other shards.
 func NewRecipe(code layout.Code, sources []int, target int) (Recipe, error) {
-	e, err := encoderOf(code)
+	e, err := reedsolomon.New(int(code.Data), int(code.Parity), reedsolomon.WithCauchyMatrix(), reedsolomon.WithInversionCache(false))
 	if err != nil {
 		return nil, fmt.Errorf("erasure: code %v: %w", code, err)
 	}

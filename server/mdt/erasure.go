@@ -37,8 +37,8 @@ func (h *Handler) registerErasure() {
 	}
 	h.o.Stats.Param("lod."+stats.Element(h.o.Name)+"-mdtlov.default_ec",
 		"Erasure code K+M of new files for which no directory has a default layout, or none.", func() string {
-			if code := h.DefaultCode(); !code.IsZero() {
-				return code.String()
+			if d := h.defaultCode.Load(); d != nil {
+				return d.code.String()
 			}
 			return "none"
 		}, h.setDefaultCode)
@@ -59,9 +59,9 @@ func (h *Handler) setDefaultCode(text string) error {
 	return nil
 }
 
-// DefaultCode is the parameter default_ec, and zero for none.
+// DefaultCode is the parameter default_ec while it applies to new files, and else zero.
 func (h *Handler) DefaultCode() layout.Code {
-	if d := h.defaultCode.Load(); d != nil {
+	if d := h.defaultCode.Load(); d != nil && h.rootDef.Load() == nil && h.mayStoreCodes() {
 		return d.code
 	}
 	return layout.Code{}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"sync"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/extent"
@@ -20,9 +19,6 @@ import (
 )
 
 // This file serves COMBINE, by which an OST computes parity or a lost shard from the shards on other OSTs.
-
-// termBuffers has the memory for one source each. sources.fetches bounds how many are in use.
-var termBuffers = sync.Pool{New: func() any { return new([wire.CombineBytes]byte) }}
 
 // errShortSource is the error for a shard that ends early. Zeros in place of its bytes would make a wrong result.
 var errShortSource = status.Errorf(status.IO, "a source is shorter than its layout says")
@@ -78,8 +74,8 @@ func (f fetch) addTerms(sum []byte, r *wirepb.HealReply) bool {
 	recipe, sources := make(erasure.Recipe, len(terms)), make([][]byte, len(terms))
 	var reads errgroup.Group
 	for i, t := range terms {
-		buffer := termBuffers.Get().(*[wire.CombineBytes]byte)
-		defer termBuffers.Put(buffer)
+		buffer := f.ost.sources.buffer()
+		defer f.ost.sources.buffers.Put(buffer)
 		recipe[i], sources[i] = byte(t.Factor), buffer[:t.Length]
 		reads.Go(func() error {
 			n, err := f.read(ctx, t.Source, sources[i])
@@ -113,8 +109,8 @@ func (f fetch) compare(e *env.Env, w wanted, sum []byte, r *wirepb.HealReply) er
 		r.Differs = true
 		return nil
 	}
-	buffer := termBuffers.Get().(*[wire.CombineBytes]byte)
-	defer termBuffers.Put(buffer)
+	buffer := f.ost.sources.buffer()
+	defer f.ost.sources.buffers.Put(buffer)
 	own, err := o.ofd.Reader.Read(e, ob, w.ext, buffer[:ofd.WholeBlocks(w.ext).Len()], f.mdt.Index)
 	if errors.Is(err, status.IO) {
 		r.FetchError = []byte(err.Error())
@@ -122,4 +118,12 @@ func (f fetch) compare(e *env.Env, w wanted, sum []byte, r *wirepb.HealReply) er
 	}
 	r.Differs = err == nil && !bytes.Equal(own.Bytes, sum)
 	return err
+}
+
+// buffer returns memory for one source of a COMBINE, which goes back to s.buffers.
+func (s *sources) buffer() *[wire.CombineBytes]byte {
+	if b, ok := s.buffers.Get().(*[wire.CombineBytes]byte); ok {
+		return b
+	}
+	return new([wire.CombineBytes]byte)
 }

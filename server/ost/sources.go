@@ -40,6 +40,8 @@ type sources struct {
 	addressesOf func(target string) []string
 	// fetches has a place for each caller of do.
 	fetches *semaphore.Weighted
+	// buffers has the memory for the sources of a COMBINE. Its places among the fetches bound that.
+	buffers sync.Pool
 
 	mu     sync.Mutex
 	byName map[string]*source // nil when run has ended; guarded by mu

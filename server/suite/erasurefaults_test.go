@@ -67,16 +67,16 @@ func TestServersDieWhileFilesAreCodedAndThawed(t *testing.T) {
 // TestCodingMakesRoom copies in more than fits as mirrors. A thaw then finds no room, and changes nothing.
 func TestCodingMakesRoom(t *testing.T) {
 	needCluster(t)
-	const ostMiB, fileMiB, partMiB = 160, 250, 10
+	const reserveMiB, ostMiB, partMiB = 256, 160, 10
 	disks := map[int]string{}
 	for ost := range 3 {
 		disks[ost] = filepath.Join(t.TempDir(), "disk")
 		must(t, os.Mkdir(disks[ost], 0o755))
-		tmpfs(t, disks[ost], fmt.Sprintf("size=%dm", ostMiB), 0)
+		tmpfs(t, disks[ost], fmt.Sprintf("size=%dm", reserveMiB+ostMiB), 0)
 	}
 	c := newCodedCluster(t, clusterOptions{servers: 3, ostData: disks})
 	var ends []uint64
-	for end := uint64(partMiB); end <= fileMiB/2; end += partMiB {
+	for end := uint64(partMiB); end <= 12*partMiB; end += partMiB {
 		ends = append(ends, end<<20)
 	}
 	whole := c.directory("whole", codedTemplate(twoPlusOne)) + "/f"
@@ -176,9 +176,50 @@ func TestTooFewDomainsForACode(t *testing.T) {
 	c.set(t, "mds", "lod.*.ec_delay=0")
 	name := c.directory("d", codedTemplate(layout.Code{Data: 3, Parity: 1})) + "/f"
 	c.write(name, 1<<20)
-	c.await("the reason", func() bool { s := c.status().Coding; return len(s.Unfit) == 1 && s.Unfit[0].Needs == 4 && s.Unfit[0].Has == 3 })
+	c.await("the reason", func() bool {
+		s := c.status().Coding
+		return len(s.Unfit) == 1 && s.Unfit[0].Needs == 4 && s.Unfit[0].Has == 3
+	})
 	if out, err := output("", c.toolBinary(t), "lfs", "mirror", "resync", c.at[0]+name); err == nil || !strings.Contains(out, "needs 4 failure domains") {
 		t.Errorf("a resync gives %v: %s", err, out)
 	}
 	c.wantStates(name, "m")
+}
+
+// TestCodedFilesAfterARestore: parity counts only if its data has not been thawed since the backup.
+func TestCodedFilesAfterARestore(t *testing.T) {
+	c := newCodedCluster(t, clusterOptions{servers: 3})
+	mds, backup, dir := c.node(t, "mds"), filepath.Join(c.base, "backup"), c.directory("d", codedTemplate(twoPlusOne))
+	contents := map[string][]byte{}
+	for _, name := range []string{"/kept", "/thawed", "/recoded", "/late"} {
+		contents[dir+name] = c.write(dir+name, 1<<20)
+		if name != "/late" {
+			c.code(dir + name)
+		}
+	}
+	c.mustLctl(t, []string{"mds"}, "backup", "strake-MDT0000", backup)
+	for _, name := range []string{"/thawed", "/recoded"} {
+		must(t, c.overwrite(0, dir+name, contents[dir+name], 70_000))
+	}
+	c.code(dir + "/recoded")
+	c.code(dir + "/late")
+	must(t, c.stop())
+	must(t, os.RemoveAll(mds.data[0]))
+	run(t, "", c.toolBinary(t), "restore", backup, "--data", mds.data[0])
+	must(t, c.startAll())
+	for name, data := range contents {
+		c.want(name, data)
+	}
+	c.wantStates(dir+"/kept", "c")
+	c.wantStates(dir+"/thawed", "m")
+	awaitHealed(t, c.mnt, c.status, true)
+	for name := range contents {
+		c.lfs(t, "mirror", "verify", c.at[0]+name)
+	}
+	c.mustLctl(t, []string{"mds"}, "restored", "strake-MDT0000", "--destroy-orphans")
+	c.whileStopped(c.allOSTs()[:1], func() {
+		for name, data := range contents {
+			c.want(name, data)
+		}
+	})
 }

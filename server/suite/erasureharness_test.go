@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -101,17 +100,10 @@ func (c *codedCluster) awaitStates(name, want string) {
 // code has a file coded now.
 func (c *codedCluster) code(name string) {
 	c.t.Helper()
-	c.await("the close of "+name, func() bool { return !hadWriter(c.t, c.at[1], name) || c.touch(name) })
 	c.lfs(c.t, "mirror", "resync", c.at[1]+name)
-	if states := c.states(name); strings.Contains(states, "m") {
-		c.t.Fatalf("after a resync, the components of %s are %s", name, states)
+	if l := c.layout(name); l.AwaitsCoding() {
+		c.t.Fatalf("after a resync, the components of %s are %s", name, c.states(name))
 	}
-}
-
-// touch has the MDT learn the size of a file that nobody writes, and reports false.
-func (c *codedCluster) touch(name string) bool {
-	c.lfs(c.t, "somsync", c.at[1]+name)
-	return false
 }
 
 func (c *codedCluster) status() redundancy.Status { return c.rebuildStatus(c.t, c.node(c.t, "mds")) }

@@ -150,7 +150,7 @@ func (c *census) hurries(v *view) bool {
 }
 
 // codingStatus is the part of Status that is about codes. c may be nil.
-func (h *Healer) codingStatus(v *view, c *census) (s redundancy.Coding) {
+func (h coder) codingStatus(v *view, c *census) (s redundancy.Coding) {
 	if code := h.o.DefaultCode(); !code.IsZero() {
 		s.Default, s.DefaultMirrors, s.DefaultDomains = code.String(), int(code.Parity)+1, code.Domains()
 	}

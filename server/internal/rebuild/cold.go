@@ -50,6 +50,9 @@ func roomOf(s osp.Space) roomLevel {
 	return roomAmple
 }
 
+// coder is the healer's part in erasure coding, besides the steps: it takes orders, walks the cold queue, and scrubs parity.
+type coder struct{ *Healer }
+
 // coldQueue is the healer's place in the MDT's cold queue.
 type coldQueue struct {
 	delaySec atomic.Int64
@@ -74,7 +77,7 @@ type walkConditions struct {
 	paused    bool
 }
 
-func (h *Healer) codingLocked(j *job) coding {
+func (h coder) codingLocked(j *job) coding {
 	return coding{
 		automatic: !h.cold.paused.Load(), coldBefore: h.o.Files.Now() - h.cold.delaySec.Load(),
 		requested: j.codeUntil.After(time.Now()), thawed: j.thawed, heldBack: j.heldBack, thaw: j.thaw.wanted(time.Now()),
@@ -82,7 +85,7 @@ func (h *Healer) codingLocked(j *job) coding {
 }
 
 // walkCold has the files of the cold queue looked at that may be due, the oldest first.
-func (h *Healer) walkCold() {
+func (h coder) walkCold() {
 	q, v := &h.cold, h.view.Load()
 	if !h.census.Load().hasCodes() {
 		h.forgetUncoded()
@@ -111,7 +114,7 @@ func (h *Healer) walkCold() {
 }
 
 // considerCold goes on with the walk as far as there is room for jobs, and reports whether files are left that have been cold since a time.
-func (h *Healer) considerCold(until int64) (more bool) {
+func (h coder) considerCold(until int64) (more bool) {
 	q := &h.cold
 	// A file that is being settled gets its time a moment before it enters the queue. So the newest ones are looked at again.
 	recent := heal.ColdFile{Since: h.o.Files.Now() - 2}
@@ -141,14 +144,14 @@ func (h *Healer) considerCold(until int64) (more bool) {
 }
 
 // codingJobs counts the files that are being coded, or wait for a worker to do it.
-func (h *Healer) codingJobs() int {
+func (h coder) codingJobs() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.working[laneEncode] + len(h.lanes[laneEncode])
 }
 
 // codingLags is heal.Hooks.CodingLags.
-func (h *Healer) codingLags(f fid.FID, c *layout.Component) bool {
+func (h coder) codingLags(f fid.FID, c *layout.Component) bool {
 	q := &h.cold
 	if v := h.refresh(); q.paused.Load() || !v.carries(c) || !v.lacksRoom(c, roomScarce) {
 		return false

@@ -129,7 +129,7 @@ func New(ctx context.Context, o Options) *Healer {
 	h.register()
 	h.cold.paused.Store(true) // Until walkCold has looked at the clients.
 	o.Files.SetHooks(heal.Hooks{
-		Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror, Elect: h.electNow, CheckRemoval: h.checkRemoval, CodingLags: h.codingLags,
+		Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror, Elect: h.electNow, CheckRemoval: h.checkRemoval, CodingLags: coder{h}.codingLags,
 	})
 	return h
 }
@@ -144,8 +144,8 @@ func (h *Healer) Run() {
 	h.running.Go(func() { h.repeat(h.resettle, settleEvery, h.settle) })
 	h.running.Go(func() { h.repeat(h.rescan, 0, h.reattachInBackground) })
 	h.running.Go(func() { h.repeat(h.reindex, 0, h.buildIndex) })
-	h.running.Go(func() { h.every(busyTick, h.walkCold) })
-	h.running.Go(func() { h.every(idleTick, h.scrubParity) })
+	h.running.Go(func() { h.every(busyTick, coder{h}.walkCold) })
+	h.running.Go(func() { h.every(idleTick, coder{h}.scrubParity) })
 	var seen *view
 	rebuilding := map[layout.OSTIndex]bool{}
 	for h.ctx.Err() == nil {

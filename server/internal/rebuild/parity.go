@@ -48,12 +48,14 @@ func (k setCheck) checkRange(ctx context.Context, start uint64) (found []differe
 	for shard := range k.set.Domains() {
 		o, present := k.c.ShardAt(k.set.Index(shard))
 		switch ost := v.osts[o.OST]; {
+		case (!present || !ost.ready && !ost.expected) && k.rewrites: // The resync that follows mends that, or tells of it.
+			return nil, extent.EOF, nil
+		case !present && k.c.IsParity(o.Index):
+			return nil, 0, errors.New("it has lost parity that is not made anew yet: run lfs mirror resync")
 		case !present:
 			return k.reportLost(o), extent.EOF, nil
 		case ost.expected:
 			return nil, 0, errUpset
-		case !ost.ready && k.rewrites: // The resync that follows tells of it.
-			return nil, extent.EOF, nil
 		case !ost.ready:
 			return nil, 0, fmt.Errorf("its parity cannot be checked, because OST %d is down", o.OST)
 		}
@@ -139,7 +141,7 @@ func (k setCheck) verifyRange(ctx context.Context, start uint64) (found []*wirep
 		})
 	}
 	if slices.ContainsFunc(differences, difference.isMismatch) {
-		k.h.noteMismatch(k.file.FID)
+		coder{k.h}.noteMismatch(k.file.FID)
 	}
 	return found, next, err
 }
@@ -153,7 +155,7 @@ type mismatches struct {
 	names map[fid.FID]string // guarded by mu
 }
 
-func (h *Healer) noteMismatch(f fid.FID) {
+func (h coder) noteMismatch(f fid.FID) {
 	m, name := &h.mismatches, h.o.NameOf(f)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -184,7 +186,7 @@ func (m *mismatches) summary() (count uint64, names []string) {
 }
 
 // forgetUncoded forgets the mismatches of files that are gone, or have no parity any more.
-func (h *Healer) forgetUncoded() {
+func (h coder) forgetUncoded() {
 	h.mismatches.mu.Lock()
 	files := slices.Collect(maps.Keys(h.mismatches.names))
 	h.mismatches.mu.Unlock()
@@ -206,7 +208,7 @@ const (
 const paritySaveEvery = time.Minute
 
 // scrubParity checks all coded files, if a scrub of the MDT has ended since it last did. It yields to applications as a rebuild does.
-func (h *Healer) scrubParity() {
+func (h coder) scrubParity() {
 	j, scrubbed := h.o.Journal, h.o.Scrubbed()
 	if j == nil || scrubbed.IsZero() || j.get(parityDoneKey) == uint64(scrubbed.UnixNano()) || !h.census.Load().hasCodes() {
 		return
@@ -237,9 +239,9 @@ func (h *Healer) scrubParity() {
 }
 
 // scrubFile passes over a set that is degraded or changes meanwhile. Other steps see to those.
-func (h *Healer) scrubFile(file *heal.File) {
+func (h coder) scrubFile(file *heal.File) {
 	for _, s := range setsOf(&file.Layout) {
-		k := setCheck{h: h, file: file, c: s.component, set: s.component.SetOf(s.index)}
+		k := setCheck{h: h.Healer, file: file, c: s.component, set: s.component.SetOf(s.index)}
 		for start := uint64(0); start != extent.EOF && h.ctx.Err() == nil; {
 			found, next, err := k.verifyRange(h.ctx, start)
 			if isDamage(err) || slices.ContainsFunc(found, (*wirepb.MirrorDifference).GetDamaged) {

@@ -79,7 +79,7 @@ func (h *Healer) Status() redundancy.Status {
 	s := redundancy.Status{
 		Counted:       c.fits(v),
 		DefaultCopies: h.o.DefaultCopies(),
-		Coding:        h.codingStatus(v, c),
+		Coding:        coder{h}.codingStatus(v, c),
 		Progress:      h.rebuild.read(),
 		Away:          []redundancy.AwayOST{},
 		Moves:         []redundancy.Move{},

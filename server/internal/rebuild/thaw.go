@@ -66,7 +66,7 @@ func (t *thawOrder) noteFailure(err error, failures int) {
 }
 
 // serveThaw serves THAW and CUT. The cursor is the count of failures that the sender's wait began with.
-func (h *Healer) serveThaw(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (*wirepb.MirrorReply, error) {
+func (h coder) serveThaw(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (*wirepb.MirrorReply, error) {
 	file, err := h.o.Files.File(f)
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func (h *Healer) serveThaw(ctx context.Context, f fid.FID, request *wirepb.Mirro
 	return h.orderThaw(f, components, request.Cursor)
 }
 
-func (h *Healer) orderThaw(f fid.FID, components []uint32, cursor []byte) (reply *wirepb.MirrorReply, err error) {
+func (h coder) orderThaw(f fid.FID, components []uint32, cursor []byte) (reply *wirepb.MirrorReply, err error) {
 	name := ""
 	if len(cursor) == 0 {
 		name = h.o.NameOf(f)
@@ -123,7 +123,7 @@ func (h *Healer) orderThaw(f fid.FID, components []uint32, cursor []byte) (reply
 
 // cut takes their objects from the components behind a size, so that a truncate copies nothing only to discard it. Those without a seal lose
 // theirs too, or the file would have a hole meanwhile.
-func (h *Healer) cut(ctx context.Context, f fid.FID, size uint64) error {
+func (h coder) cut(ctx context.Context, f fid.FID, size uint64) error {
 	if h.o.Files.IsRetained(f) { // The change would find that too, but only after a recall, and the writer keeps asking.
 		return mdd.ErrRetained
 	}
@@ -255,7 +255,7 @@ func unseal(c *layout.Component, opened *pass) {
 }
 
 // expectThaw notes the bytes that a job's thaw has to copy.
-func (h *Healer) expectThaw(j *job, bytes uint64) {
+func (h coder) expectThaw(j *job, bytes uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	j.thaw.bytesLeft = bytes

@@ -16,7 +16,8 @@ import (
 //	value   8  number of files; in a delta, what to add to it
 //	        1  1 if the files are unsettled, else 0. The shape begins here.
 //	           then for each component with objects:
-//	        v  number of mirrors, plus 4 with an erasure code; if there are any: the component's pool, and of each mirror v id and its pool. A pool is v length and the name.
+//	        v  number of mirrors, plus 4 with an erasure code; if there are any: the component's pool, and of each mirror v id and its pool.
+//	           A pool is v length and the name.
 //	           with a code: v K, v M, v 1 if the component is coded
 //	        v  number of stripes, each: v number of objects, each: v OST index << 17 | mirror id << 1 | 1 if it is not in sync
 //	           A coded component has in place of the objects, for each shard of each set: v OST index + 1, or 0 if it is lost
