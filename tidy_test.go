@@ -80,7 +80,7 @@ var floors = map[string]place{
 	"internal/quotactl":        {floor: 4, beside: []string{"fs/mdc"}},
 	"fs/internal/lmv":          {floor: 4, beside: []string{"fs/lockcache", "fs/mdc"}},
 	"fs/internal/metacache":    {floor: 4, beside: []string{"fs/lockcache", "fs/mdc", "fs/internal/lmv"}},
-	"internal/erasure":         {floor: 1},
+	"internal/erasure":         {floor: 1, beside: []string{"fs/layout"}},
 	"internal/posix":           {floor: 1},
 	"internal/nameset":         {floor: 0},
 	"server/target":            {floor: 4},

@@ -19,11 +19,11 @@ import (
 // codedCluster has one failure domain for each OST, and two mounts.
 type codedCluster struct {
 	*mounts
-	t   *testing.T
+	t   testing.TB
 	rng *rand.Rand
 }
 
-func newCodedCluster(t *testing.T, opts clusterOptions) *codedCluster {
+func newCodedCluster(t testing.TB, opts clusterOptions) *codedCluster {
 	opts.clients = 2
 	c := newCluster(t, layoutProcesses, opts)
 	return &codedCluster{mounts: &mounts{cluster: c, at: c.dirs()}, t: t, rng: rand.New(rand.NewPCG(seed(t), 0))}

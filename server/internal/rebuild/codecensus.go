@@ -150,7 +150,8 @@ func (c *census) hurries(v *view) bool {
 }
 
 // codingStatus is the part of Status that is about codes. c may be nil.
-func (h coder) codingStatus(v *view, c *census) (s redundancy.Coding) {
+func (k *coder) codingStatus(v *view, c *census) (s redundancy.Coding) {
+	h := k.h
 	if code := h.o.DefaultCode(); !code.IsZero() {
 		s.Default, s.DefaultMirrors, s.DefaultDomains = code.String(), int(code.Parity)+1, code.Domains()
 	}
@@ -160,7 +161,7 @@ func (h coder) codingStatus(v *view, c *census) (s redundancy.Coding) {
 	c.mu.Lock()
 	s.CodedFiles, s.WaitingFiles = unsigned(c.codes.coded), unsigned(c.codes.waiting)
 	c.mu.Unlock()
-	s.SavedBytes, s.Paused = h.cold.saved.Load(), h.cold.paused.Load() && s.WaitingFiles > 0
+	s.SavedBytes, s.Paused = k.cold.saved.Load(), k.cold.paused.Load() && s.WaitingFiles > 0
 	s.Hurried = !s.Paused && c.hurries(v)
 	for key, files := range c.waitingCodes() {
 		if has := v.countDomains(key.component(), isActive); has < key.code.Domains() && !v.expectsOST() {
@@ -170,13 +171,13 @@ func (h coder) codingStatus(v *view, c *census) (s redundancy.Coding) {
 	slices.SortFunc(s.Unfit, func(a, b redundancy.UnfitCode) int {
 		return cmp.Or(cmp.Compare(a.Code, b.Code), cmp.Compare(a.Pool, b.Pool))
 	})
-	s.MismatchFiles, s.Mismatches = h.mismatches.summary()
+	s.MismatchFiles, s.Mismatches = k.mismatches.summary()
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for j := range h.thawing {
+	for j := range k.thawing {
 		if t := j.thaw; h.jobs[j.fid] != j || len(t.wanted(time.Now())) == 0 {
-			delete(h.thawing, j)
+			delete(k.thawing, j)
 		} else if len(s.Thaws) < thawsListed {
 			seconds := int64(time.Since(t.began).Seconds())
 			s.Thaws = append(s.Thaws, redundancy.Thaw{File: t.name, BytesDone: t.bytesDone, BytesLeft: t.bytesLeft, Seconds: seconds})

@@ -146,10 +146,16 @@ func (x situation) isDue(place int) bool {
 // domains of as many as it could choose, and a stripe that is left over.
 func (x situation) keptCopies(c *layout.Component, set layout.Set) (kept []layout.Copy, taken []string, leftOver *stripe) {
 	stripes := make([]stripe, set.Data)
-	byDomain := map[string]layout.Copy{}
+	byDomain, load := map[string]layout.Copy{}, map[string]int{}
+	for _, o := range c.Copies {
+		load[x.osts[o.OST].Domain]++
+	}
 	var assign func(shard int, seen map[string]bool) bool
 	assign = func(shard int, seen map[string]bool) bool { // This finds an augmenting path of a bipartite matching.
-		for _, o := range x.sources(stripes[shard]) {
+		copies := x.sources(stripes[shard])
+		// The parity then goes to the domains that have the fewest of the mirrors, which it has to fit beside.
+		slices.SortStableFunc(copies, func(a, b layout.Copy) int { return load[x.osts[b.OST].Domain] - load[x.osts[a.OST].Domain] })
+		for _, o := range copies {
 			domain := x.osts[o.OST].Domain
 			if seen[domain] || x.leaving(o) {
 				continue

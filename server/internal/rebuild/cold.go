@@ -51,7 +51,12 @@ func roomOf(s osp.Space) roomLevel {
 }
 
 // coder is the healer's part in erasure coding, besides the steps: it takes orders, walks the cold queue, and scrubs parity.
-type coder struct{ *Healer }
+type coder struct {
+	h          *Healer
+	cold       coldQueue
+	mismatches mismatches
+	thawing    map[*job]struct{} // those that a writer has waited for; guarded by Healer.mu
+}
 
 // coldQueue is the healer's place in the MDT's cold queue.
 type coldQueue struct {
@@ -77,18 +82,20 @@ type walkConditions struct {
 	paused    bool
 }
 
-func (h coder) codingLocked(j *job) coding {
+func (k *coder) codingLocked(j *job) coding {
+	h := k.h
 	return coding{
-		automatic: !h.cold.paused.Load(), coldBefore: h.o.Files.Now() - h.cold.delaySec.Load(),
+		automatic: !k.cold.paused.Load(), coldBefore: h.o.Files.Now() - k.cold.delaySec.Load(),
 		requested: j.codeUntil.After(time.Now()), thawed: j.thawed, heldBack: j.heldBack, thaw: j.thaw.wanted(time.Now()),
 	}
 }
 
 // walkCold has the files of the cold queue looked at that may be due, the oldest first.
-func (h coder) walkCold() {
-	q, v := &h.cold, h.view.Load()
+func (k *coder) walkCold() {
+	h := k.h
+	q, v := &k.cold, h.view.Load()
 	if !h.census.Load().hasCodes() {
-		h.forgetUncoded()
+		k.forgetUncoded()
 		q.saved.Store(0)
 		q.walking.Store(false)
 		return
@@ -97,7 +104,7 @@ func (h coder) walkCold() {
 		q.saved.Store(saved)
 	}
 	q.paused.Store(h.o.Files.OldWriters())
-	h.forgetUncoded()
+	k.forgetUncoded()
 	epochs := h.o.Epochs()
 	now := walkConditions{view: v, snapshots: len(epochs), paused: q.paused.Load()}
 	if len(epochs) > 0 {
@@ -110,12 +117,13 @@ func (h coder) walkCold() {
 	if h.census.Load().hurries(v) {
 		until = math.MaxInt64
 	}
-	q.walking.Store(!now.paused && h.considerCold(until))
+	q.walking.Store(!now.paused && k.considerCold(until))
 }
 
 // considerCold goes on with the walk as far as there is room for jobs, and reports whether files are left that have been cold since a time.
-func (h coder) considerCold(until int64) (more bool) {
-	q := &h.cold
+func (k *coder) considerCold(until int64) (more bool) {
+	h := k.h
+	q := &k.cold
 	// A file that is being settled gets its time a moment before it enters the queue. So the newest ones are looked at again.
 	recent := heal.ColdFile{Since: h.o.Files.Now() - 2}
 	defer func() {
@@ -124,7 +132,7 @@ func (h coder) considerCold(until int64) (more bool) {
 		}
 	}()
 	for h.ctx.Err() == nil {
-		room := codingAhead - h.codingJobs()
+		room := codingAhead - k.codingJobs()
 		if room <= 0 {
 			return true
 		}
@@ -144,15 +152,17 @@ func (h coder) considerCold(until int64) (more bool) {
 }
 
 // codingJobs counts the files that are being coded, or wait for a worker to do it.
-func (h coder) codingJobs() int {
+func (k *coder) codingJobs() int {
+	h := k.h
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.working[laneEncode] + len(h.lanes[laneEncode])
 }
 
 // codingLags is heal.Hooks.CodingLags.
-func (h coder) codingLags(f fid.FID, c *layout.Component) bool {
-	q := &h.cold
+func (k *coder) codingLags(f fid.FID, c *layout.Component) bool {
+	h := k.h
+	q := &k.cold
 	if v := h.refresh(); q.paused.Load() || !v.carries(c) || !v.lacksRoom(c, roomScarce) {
 		return false
 	}
@@ -165,5 +175,5 @@ func (h coder) codingLags(f fid.FID, c *layout.Component) bool {
 	for _, written := range recent { // Nothing announces that a writer has left, or has gone on to the next component.
 		h.consider(written, nil)
 	}
-	return q.walking.Load() || h.codingJobs() > 0
+	return q.walking.Load() || k.codingJobs() > 0
 }

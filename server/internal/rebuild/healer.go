@@ -57,8 +57,7 @@ type Healer struct {
 	census        atomic.Pointer[census]
 	rebuild       progress
 	orphans       orphanState
-	cold          coldQueue
-	mismatches    mismatches
+	coder         *coder
 	// overflow says that files were left to the next sweep.
 	overflow atomic.Bool
 	// These wake Run, takeCensus, sweep, settle, reattachInBackground and buildIndex.
@@ -85,7 +84,6 @@ type Healer struct {
 	moves    map[string]*progress // by redundancy.Move.Target; guarded by mu
 	reviewed chan struct{}        // closed after each review of a requested job; guarded by mu
 
-	thawing      map[*job]struct{} // those that a writer has waited for; guarded by mu
 	unrepairable map[*job]step     // the step that has ended with errDamaged; guarded by mu
 	repaired     map[string]uint64 // blocks by OST; guarded by mu
 	// deferredFiles and deferredBytes are the part of the rebuild that has no jobs; guarded by mu
@@ -115,10 +113,11 @@ func New(ctx context.Context, o Options) *Healer {
 	}
 	h := &Healer{
 		o: o, ctx: ctx, pace: newPacer(defaultThreads), express: newPacer(defaultThreads), links: map[layout.OSTIndex]*link{},
-		unrepairable: map[*job]step{}, repaired: map[string]uint64{}, thawing: map[*job]struct{}{},
+		unrepairable: map[*job]step{}, repaired: map[string]uint64{},
 		jobs: map[fid.FID]*job{}, waiting: map[*job]time.Time{}, moves: map[string]*progress{}, reviewed: make(chan struct{}),
 		poke: make(chan struct{}, 1), recount: make(chan struct{}, 1), resweep: make(chan struct{}, 1), resettle: make(chan struct{}, 1),
 	}
+	h.coder = &coder{h: h, thawing: map[*job]struct{}{}}
 	memory := new(huge.Source)
 	h.buffers.New = func() any { return (*[rangeBytes]byte)(memory.Make(rangeBytes)) }
 	h.view.Store(&view{})
@@ -127,9 +126,9 @@ func New(ctx context.Context, o Options) *Healer {
 	h.orphans.turn = semaphore.NewWeighted(1)
 	h.orphans.result.Store(&Orphans{})
 	h.register()
-	h.cold.paused.Store(true) // Until walkCold has looked at the clients.
+	h.coder.cold.paused.Store(true) // Until walkCold has looked at the clients.
 	o.Files.SetHooks(heal.Hooks{
-		Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror, Elect: h.electNow, CheckRemoval: h.checkRemoval, CodingLags: coder{h}.codingLags,
+		Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror, Elect: h.electNow, CheckRemoval: h.checkRemoval, CodingLags: h.coder.codingLags,
 	})
 	return h
 }
@@ -144,8 +143,8 @@ func (h *Healer) Run() {
 	h.running.Go(func() { h.repeat(h.resettle, settleEvery, h.settle) })
 	h.running.Go(func() { h.repeat(h.rescan, 0, h.reattachInBackground) })
 	h.running.Go(func() { h.repeat(h.reindex, 0, h.buildIndex) })
-	h.running.Go(func() { h.every(busyTick, coder{h}.walkCold) })
-	h.running.Go(func() { h.every(idleTick, coder{h}.scrubParity) })
+	h.running.Go(func() { h.every(busyTick, h.coder.walkCold) })
+	h.running.Go(func() { h.every(idleTick, h.coder.scrubParity) })
 	var seen *view
 	rebuilding := map[layout.OSTIndex]bool{}
 	for h.ctx.Err() == nil {

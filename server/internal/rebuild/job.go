@@ -124,7 +124,7 @@ func (h *Healer) consider(f fid.FID, update func(*job)) {
 }
 
 func (h *Healer) situationLocked(j *job) situation {
-	x := situation{view: h.view.Load(), damaged: j.damaged, fence: j.fence, align: j.align, coding: coder{h}.codingLocked(j)}
+	x := situation{view: h.view.Load(), damaged: j.damaged, fence: j.fence, align: j.align, coding: h.coder.codingLocked(j)}
 	if j.move != nil {
 		x.order = j.move.order
 	}
@@ -166,7 +166,7 @@ func (h *Healer) reviewLocked(j *job) {
 	case to == laneNone && due.IsZero(), !h.admitsLocked(j, to):
 		j.lane = laneNone
 		delete(h.jobs, j.fid)
-		delete(h.thawing, j)
+		delete(h.coder.thawing, j)
 	case to == laneNone:
 		j.lane, h.waiting[j] = laneNone, due
 	case to != j.lane:
@@ -281,7 +281,7 @@ func (h *Healer) runStep(j *job, pool lane) {
 	defer h.mu.Unlock()
 	s := j.step
 	w := work{Healer: h, x: h.situationLocked(j), failures: j.retry[s].count, advance: func(bytes uint64) { h.advance(j, bytes) }}
-	w.expect = func(bytes uint64) { coder{h}.expectThaw(j, bytes) }
+	w.expect = func(bytes uint64) { h.coder.expectThaw(j, bytes) }
 	j.cancel, j.damaged = cancel, j.damaged && s != stepRepair
 	h.mu.Unlock()
 	file, err := h.o.Files.File(j.fid)

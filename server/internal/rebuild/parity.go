@@ -141,7 +141,7 @@ func (k setCheck) verifyRange(ctx context.Context, start uint64) (found []*wirep
 		})
 	}
 	if slices.ContainsFunc(differences, difference.isMismatch) {
-		coder{k.h}.noteMismatch(k.file.FID)
+		k.h.coder.noteMismatch(k.file.FID)
 	}
 	return found, next, err
 }
@@ -155,8 +155,9 @@ type mismatches struct {
 	names map[fid.FID]string // guarded by mu
 }
 
-func (h coder) noteMismatch(f fid.FID) {
-	m, name := &h.mismatches, h.o.NameOf(f)
+func (k *coder) noteMismatch(f fid.FID) {
+	h := k.h
+	m, name := &k.mismatches, h.o.NameOf(f)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if _, known := m.names[f]; known || len(m.names) == mismatchesMax {
@@ -186,13 +187,14 @@ func (m *mismatches) summary() (count uint64, names []string) {
 }
 
 // forgetUncoded forgets the mismatches of files that are gone, or have no parity any more.
-func (h coder) forgetUncoded() {
-	h.mismatches.mu.Lock()
-	files := slices.Collect(maps.Keys(h.mismatches.names))
-	h.mismatches.mu.Unlock()
+func (k *coder) forgetUncoded() {
+	h := k.h
+	k.mismatches.mu.Lock()
+	files := slices.Collect(maps.Keys(k.mismatches.names))
+	k.mismatches.mu.Unlock()
 	for _, f := range files {
 		if file, err := h.o.Files.File(f); errors.Is(err, heal.ErrGone) || err == nil && !file.Layout.HasSeal() {
-			h.mismatches.forget(f)
+			k.mismatches.forget(f)
 		}
 	}
 }
@@ -208,7 +210,8 @@ const (
 const paritySaveEvery = time.Minute
 
 // scrubParity checks all coded files, if a scrub of the MDT has ended since it last did. It yields to applications as a rebuild does.
-func (h coder) scrubParity() {
+func (k *coder) scrubParity() {
+	h := k.h
 	j, scrubbed := h.o.Journal, h.o.Scrubbed()
 	if j == nil || scrubbed.IsZero() || j.get(parityDoneKey) == uint64(scrubbed.UnixNano()) || !h.census.Load().hasCodes() {
 		return
@@ -220,7 +223,7 @@ func (h coder) scrubParity() {
 	}
 	saved, after := time.Now(), fid.FID{Seq: fid.Seq(j.get(paritySeqKey)), OID: uint32(j.get(parityOIDKey))}
 	err := h.o.Files.Scan(h.ctx, after, func(file *heal.File) bool {
-		h.scrubFile(file)
+		k.scrubFile(file)
 		if time.Since(saved) < paritySaveEvery || h.ctx.Err() != nil {
 			return true
 		}
@@ -239,11 +242,12 @@ func (h coder) scrubParity() {
 }
 
 // scrubFile passes over a set that is degraded or changes meanwhile. Other steps see to those.
-func (h coder) scrubFile(file *heal.File) {
+func (k *coder) scrubFile(file *heal.File) {
+	h := k.h
 	for _, s := range setsOf(&file.Layout) {
-		k := setCheck{h: h.Healer, file: file, c: s.component, set: s.component.SetOf(s.index)}
+		check := setCheck{h: h, file: file, c: s.component, set: s.component.SetOf(s.index)}
 		for start := uint64(0); start != extent.EOF && h.ctx.Err() == nil; {
-			found, next, err := k.verifyRange(h.ctx, start)
+			found, next, err := check.verifyRange(h.ctx, start)
 			if isDamage(err) || slices.ContainsFunc(found, (*wirepb.MirrorDifference).GetDamaged) {
 				h.noteDamage(file.FID)
 			}

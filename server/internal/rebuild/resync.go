@@ -31,7 +31,7 @@ func (h *Healer) serveMirror(ctx context.Context, f fid.FID, request *wirepb.Mir
 		case wirepb.MirrorRequest_READ:
 			reply, err = h.readMirror(ctx, f, request)
 		case wirepb.MirrorRequest_THAW, wirepb.MirrorRequest_CUT:
-			reply, err = coder{h}.serveThaw(ctx, f, request)
+			reply, err = h.coder.serveThaw(ctx, f, request)
 		default:
 			reply, err = h.resync(ctx, f, len(request.Cursor) == 0)
 		}

@@ -65,8 +65,8 @@ func (h *Healer) register() {
 	number("rebuild_threads", "Ranges of 4 MiB that the mover copies at once from or to each OST, and through the MDS.", &h.pace.threads, 1, 32)
 	h.direct.Store(1)
 	number("rebuild_direct", "1: OSTs copy from each other where they can. 0: all data passes through the MDS.", &h.direct, 0, 1)
-	h.cold.delaySec.Store(defaultCodeDelaySec)
-	number("ec_delay", "Seconds without a writer after which a file with an erasure code is coded.", &h.cold.delaySec, 0, math.MaxInt32)
+	h.coder.cold.delaySec.Store(defaultCodeDelaySec)
+	number("ec_delay", "Seconds without a writer after which a file with an erasure code is coded.", &h.coder.cold.delaySec, 0, math.MaxInt32)
 	r.Text(base+"status", "The state of all files' copies, as JSON.", func() string {
 		text, _ := json.Marshal(h.Status()) // It is plain data.
 		return string(text)
@@ -79,7 +79,7 @@ func (h *Healer) Status() redundancy.Status {
 	s := redundancy.Status{
 		Counted:       c.fits(v),
 		DefaultCopies: h.o.DefaultCopies(),
-		Coding:        coder{h}.codingStatus(v, c),
+		Coding:        h.coder.codingStatus(v, c),
 		Progress:      h.rebuild.read(),
 		Away:          []redundancy.AwayOST{},
 		Moves:         []redundancy.Move{},

@@ -66,7 +66,8 @@ func (t *thawOrder) noteFailure(err error, failures int) {
 }
 
 // serveThaw serves THAW and CUT. The cursor is the count of failures that the sender's wait began with.
-func (h coder) serveThaw(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (*wirepb.MirrorReply, error) {
+func (k *coder) serveThaw(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (*wirepb.MirrorReply, error) {
+	h := k.h
 	file, err := h.o.Files.File(f)
 	if err != nil {
 		return nil, err
@@ -75,7 +76,7 @@ func (h coder) serveThaw(ctx context.Context, f fid.FID, request *wirepb.MirrorR
 	sealed := l.Sealed(extent.Extent{Start: request.Start, End: request.End})
 	kept := l.Sealed(extent.Extent{End: request.Start})
 	if sealed != 0 && request.Verb == wirepb.MirrorRequest_CUT && sealed&kept == 0 {
-		if err := h.cut(ctx, f, request.Start); !errors.Is(err, mdd.ErrRetained) {
+		if err := k.cut(ctx, f, request.Start); !errors.Is(err, mdd.ErrRetained) {
 			return &wirepb.MirrorReply{}, err
 		}
 	}
@@ -88,10 +89,11 @@ func (h coder) serveThaw(ctx context.Context, f fid.FID, request *wirepb.MirrorR
 	if len(components) == 0 {
 		return &wirepb.MirrorReply{}, nil
 	}
-	return h.orderThaw(f, components, request.Cursor)
+	return k.orderThaw(f, components, request.Cursor)
 }
 
-func (h coder) orderThaw(f fid.FID, components []uint32, cursor []byte) (reply *wirepb.MirrorReply, err error) {
+func (k *coder) orderThaw(f fid.FID, components []uint32, cursor []byte) (reply *wirepb.MirrorReply, err error) {
+	h := k.h
 	name := ""
 	if len(cursor) == 0 {
 		name = h.o.NameOf(f)
@@ -102,7 +104,7 @@ func (h coder) orderThaw(f fid.FID, components []uint32, cursor []byte) (reply *
 			j.thaw = &thawOrder{name: f.String()}
 		}
 		t := j.thaw
-		h.thawing[j] = struct{}{}
+		k.thawing[j] = struct{}{}
 		if len(cursor) > 0 && cursor[0] != t.failures && t.err != nil {
 			err = t.err
 			return
@@ -123,7 +125,8 @@ func (h coder) orderThaw(f fid.FID, components []uint32, cursor []byte) (reply *
 
 // cut takes their objects from the components behind a size, so that a truncate copies nothing only to discard it. Those without a seal lose
 // theirs too, or the file would have a hole meanwhile.
-func (h coder) cut(ctx context.Context, f fid.FID, size uint64) error {
+func (k *coder) cut(ctx context.Context, f fid.FID, size uint64) error {
+	h := k.h
 	if h.o.Files.IsRetained(f) { // The change would find that too, but only after a recall, and the writer keeps asking.
 		return mdd.ErrRetained
 	}
@@ -255,7 +258,8 @@ func unseal(c *layout.Component, opened *pass) {
 }
 
 // expectThaw notes the bytes that a job's thaw has to copy.
-func (h coder) expectThaw(j *job, bytes uint64) {
+func (k *coder) expectThaw(j *job, bytes uint64) {
+	h := k.h
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	j.thaw.bytesLeft = bytes

@@ -46,7 +46,7 @@ func (h *Healer) verify(ctx context.Context, f fid.FID, request *wirepb.MirrorRe
 		reply.BytesDone, reply.BytesLeft = at.progress(file, stripes)
 		if int(at.Stripe) >= len(stripes) {
 			if repairs {
-				h.mismatches.forget(f)
+				h.coder.mismatches.forget(f)
 			}
 			return reply, nil
 		}
