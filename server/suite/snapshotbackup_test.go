@@ -171,8 +171,8 @@ func (c *cluster) wantExactDiff(t *testing.T, dir, from, to string) {
 			want = "M"
 		case !b.dir && b.links > 1: // Another of its names may have moved.
 			continue
-		case hadWriter(t, inSnapshot(dir, from), name), hadWriter(t, inSnapshot(dir, to), name):
-			continue
+		case got[name] == "M" && (hadWriter(t, inSnapshot(dir, from), name) || hadWriter(t, inSnapshot(dir, to), name)):
+			want = "M"
 		}
 		if got[name] != want {
 			t.Errorf("from %s to %s: %q is marked %q, want %q: it was %+v, and is %+v", from, to, name, got[name], want, a, b)
