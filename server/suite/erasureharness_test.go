@@ -50,12 +50,10 @@ func (c *codedCluster) directory(name string, template layout.Layout) string {
 	return "/" + name
 }
 
-func (c *codedCluster) layout(name string) (l layout.Layout) {
+func (c *codedCluster) layout(name string) layout.Layout {
 	c.t.Helper()
-	buf := make([]byte, 64<<10)
-	n, err := unix.Getxattr(c.at[1]+name, virtual.Layout, buf)
+	l, err := layoutAt(c.at[1] + name)
 	must(c.t, err)
-	must(c.t, l.Decode(buf[:n]))
 	return l
 }
 

@@ -18,16 +18,20 @@ var registeredOST = regexp.MustCompile(`(strake-OST([0-9a-f]{4})): registered`)
 
 // readPastCache reads a file from the OSTs.
 func readPastCache(t testing.TB, path string) (b []byte) {
-	within(t, tortureStall, "reading "+path, func() error {
-		f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECT, 0)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		b, err = io.ReadAll(bufio.NewReaderSize(f, 1<<20))
+	within(t, tortureStall, "reading "+path, func() (err error) {
+		b, err = readDirect(path)
 		return err
 	})
 	return b
+}
+
+func readDirect(path string) ([]byte, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECT, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(bufio.NewReaderSize(f, 1<<20))
 }
 
 // rebuildStatus is that of the MDT in a process, zero if it has none. It asks through lctl: a page fault of the load that waits for an OST

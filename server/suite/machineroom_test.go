@@ -81,13 +81,13 @@ func newMachineRoom(t *testing.T, seed uint64) *machineRoom {
 	for _, h := range r.racks {
 		r.addHost(h)
 	}
-	r.ctl(r.members[0], "set_param", "-P", "mdt.*.trash_enabled=1", "mdt.*.trash_max_age=60", "osc.*.idle_timeout=1")
+	r.ctl(r.members[0], "set_param", "-P", "mdt.*.trash_enabled=1", "mdt.*.trash_max_age=60", "osc.*.idle_timeout=1", "lod.*.ec_delay=0")
 	r.ctl(r.members[0], "set_param", "-P", "rpc.server.max_memory_mb=32", "oss.max_disk_calls=4", "jobid_var=procname_uid")
 	r.spare = r.newHost()
 	r.startClients()
 	r.lfs(t, "project", "-p", "1", "-s", r.mnt)
 	r.lfs(t, "setquota", "-p", "1", "-B", "6G", "-I", "1000000", r.mnt)
-	r.load = newRoomLoad(t, r.cluster, r.at[:2], seed)
+	r.load = newRoomLoad(t, r.cluster, r.at[:2], twoPlusOne, seed)
 	r.snapshots = &roomSnapshots{machineRoom: r}
 	return r
 }

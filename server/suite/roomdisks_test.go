@@ -6,11 +6,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
-	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -131,11 +128,8 @@ func (r *machineRoom) rollBackDisk(d *roomDisk) roomFault {
 func (r *machineRoom) flipBits(d *roomDisk) roomFault {
 	t := r.t
 	for _, name := range r.load.lasting {
-		var l layout.Layout
-		b := make([]byte, 4096)
-		n, err := syscall.Getxattr(filepath.Join(r.mnt, name), virtual.Layout, b)
+		l, err := layoutAt(filepath.Join(r.mnt, name))
 		must(t, err)
-		must(t, l.Decode(b[:n]))
 		for o := range l.Objects {
 			if osp.TargetName("strake", o.OST) == d.ost {
 				r.flipBit(fmt.Sprintf("%s/O/%d/d%d/%d", d.data, o.Object.Group, o.Object.ID%32, o.Object.ID))

@@ -11,31 +11,37 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/strakefs/strake/fs/layout"
 )
 
-// roomLoad is the applications of the torture: workers with a model, fsx from both mounts in turn, files in a row, and a reader of a file that is
-// never written.
+// roomLoad is the applications of the torture: workers with a model, fsx from both mounts in turn, files in a row, coded files, and a reader of
+// files that are never written.
 type roomLoad struct {
 	*torture
 	seed uint64
-	// lasting are the files whose names stay: those of fsx, and the last one, which holds cold.
+	// lasting are the files whose names stay: those of fsx, and the last two, which hold cold.
 	lasting []string
 	cold    []byte
+	coded   *codedFiles
 
 	pauseMu sync.Mutex
 	pause   time.Duration // the longest step of fsx or read of the cold file; guarded by pauseMu
 }
 
-func newRoomLoad(t *testing.T, c *cluster, at []string, seed uint64) *roomLoad {
+const coldCodedFile = codedDirectory + "/cold"
+
+func newRoomLoad(t *testing.T, c *cluster, at []string, code layout.Code, seed uint64) *roomLoad {
 	l := &roomLoad{
 		torture: &torture{cluster: c, t: t, at: at}, seed: seed,
-		lasting: []string{"fsx-striped", "fsx-default", "cold"}, cold: make([]byte, 2<<20),
+		lasting: []string{"fsx-striped", "fsx-default", "cold", coldCodedFile}, cold: make([]byte, 2<<20),
 	}
 	l.prepare(seed)
 	rand.NewChaCha8([32]byte{}).Read(l.cold)
 	c.setstripe(t, filepath.Join(at[0], "fsx-striped"), 2, "64K")
 	c.setstripe(t, filepath.Join(at[0], "cold"), 6, "64K")
 	must(t, os.WriteFile(filepath.Join(at[0], "cold"), l.cold, 0o644))
+	l.prepareCoded(code)
 	return l
 }
 
@@ -54,6 +60,7 @@ func (l *roomLoad) startAll() (stop func()) {
 			}
 		})
 	}
+	l.wait.Go(func() { l.runCoded(&over) })
 	l.wait.Go(func() {
 		for round := 0; !over.Load(); round++ {
 			if err := l.copyFiles(round); err != nil {
@@ -123,9 +130,11 @@ func (l *roomLoad) takePause() time.Duration {
 // goesOn waits until reads and writes have made progress on both mounts.
 func (l *roomLoad) goesOn() {
 	for _, at := range l.at {
-		began := time.Now()
-		must(l.t, differ(readPastCache(l.t, filepath.Join(at, "cold")), l.cold, 0))
-		l.notePause(began)
+		for _, name := range l.lasting[2:] {
+			began := time.Now()
+			must(l.t, differ(readPastCache(l.t, filepath.Join(at, name)), l.cold, 0))
+			l.notePause(began)
+		}
 	}
 	l.progress(size[int64](8, 30))
 }

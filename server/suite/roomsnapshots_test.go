@@ -79,7 +79,7 @@ func (s *roomSnapshots) step() error {
 	s.made++
 	mnt := s.load.at[turn%2]
 	// All of it would take so long that few snapshots would meet a fault.
-	for _, part := range []string{"/fsx-striped", "/fsx-default", "/numbered", fmt.Sprint("/w", turn%len(s.load.workers))} {
+	for _, part := range []string{"/fsx-striped", "/fsx-default", "/numbered", "/" + codedDirectory, fmt.Sprint("/w", turn%len(s.load.workers))} {
 		if s.kept[name+part], err = hashTree(inSnapshot(mnt, name+part)); err != nil {
 			return err
 		}

@@ -177,6 +177,7 @@ func (r *machineRoom) inflictOne(kind faultKind, before []roomFinding) (pause, n
 func (r *machineRoom) verifyStored() {
 	t := r.t
 	r.load.verifyEverywhere("at the end")
+	r.load.verifyCoded()
 	for _, w := range r.load.workers {
 		must(t, w.release())
 	}
