@@ -309,6 +309,12 @@ func (c *Client) checkSize(ctx context.Context, who *mdc.Caller, in *inode, size
 
 // truncateAnnounced is truncateData for a setattr or open, to which the MDT has replied with e.
 func (c *Client) truncateAnnounced(ctx context.Context, in *inode, e *mdc.Entry, size uint64) error {
+	if in.file.HasSeal() { // A thaw may take minutes. Neither the lock that came with e nor the file's other writers can wait so long.
+		c.mdts.Unpin(e)
+		if err := in.file.ThawEnd(ctx, size); err != nil {
+			return fmt.Errorf("client: truncate of %v: %w", in.fid, in.ioError(err))
+		}
+	}
 	done := c.announceTruncate(ctx, in, e)
 	defer done()
 	in.queuedTruncate.Store(false) // Before done: the next truncate of another client comes after this one.

@@ -63,6 +63,19 @@ func (f *File) useUnsealed(ctx context.Context, need, changed extent.Extent, tha
 	}
 }
 
+// HasSeal reports whether a component was sealed in the last layout that this client has seen.
+func (f *File) HasSeal() bool { return f.view.Load().hasSeal }
+
+// ThawEnd waits for the thaw of the component in which a truncate to size would end the file.
+func (f *File) ThawEnd(ctx context.Context, size uint64) error {
+	last := lastByte(size)
+	v, err := f.useUnsealed(ctx, extent.Extent{}, last, func() error { return f.set.codes.Thaw(ctx, f.fid, last) })
+	if err == nil {
+		f.done(v)
+	}
+	return err
+}
+
 // useForTruncate is use for a truncate, which changes all from the last byte of the new size on.
 func (f *File) useForTruncate(ctx context.Context, size uint64) (*view, error) {
 	return f.useUnsealed(ctx, lastByte(size), extent.Extent{Start: size, End: extent.EOF}, func() error {

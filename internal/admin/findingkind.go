@@ -36,6 +36,7 @@ const (
 
 	KindCodeUnfit      FindingKind = "code-unfit"
 	KindCodingPaused   FindingKind = "coding-paused"
+	KindCodingHeld     FindingKind = "coding-held"
 	KindCodingHurried  FindingKind = "coding-hurried"
 	KindParityMismatch FindingKind = "parity-mismatch"
 
@@ -67,7 +68,7 @@ func FindingKinds() []FindingKind {
 		KindTargetDeactivated, KindTargetUnreachable, KindHalfDrained, KindDatabaseDamaged, KindScrubOverdue, KindBlocksRepaired,
 		KindRecovery, KindRestored,
 		KindFilesLost, KindFilesDamaged, KindFilesDegraded, KindFewDomains, KindOrphans,
-		KindCodeUnfit, KindCodingPaused, KindCodingHurried, KindParityMismatch,
+		KindCodeUnfit, KindCodingPaused, KindCodingHeld, KindCodingHurried, KindParityMismatch,
 		KindClient, KindEviction, KindRequestStalled, KindLockContention, KindQuota,
 		KindClock, KindTable, KindReportUnreadable, KindBackup, KindCertificate, KindAlertUndelivered, KindMaintenance,
 		KindSnapshotMissed, KindSnapshotSpace, KindSnapshotsUnsupported, KindSnapshotsDamaged,

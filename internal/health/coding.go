@@ -57,6 +57,11 @@ func (c *Cluster) checkCoding() (found []admin.Finding) {
 			"has paused erasure coding, with "+waiting+" still mirrored: a client of release 0.2.0 or older is connected",
 			"That client could not write coded files. Upgrade strake there, unmount it, or mount it read-only, and coding goes on by itself."))
 	}
+	if s.HeldFiles > 0 {
+		found = append(found, admin.Hint.Finding(admin.KindCodingHeld, fileSystem,
+			"has "+phrase.Count(s.HeldFiles, "file that snapshots keep", "files that snapshots keep")+" mirrored"+someNames(s.Held, s.HeldFiles),
+			"Parity would not protect the older bytes that a snapshot has. Each file is coded once the snapshots from before its last change are gone."))
+	}
 	if s.Hurried {
 		found = append(found, admin.Hint.Finding(admin.KindCodingHurried, fileSystem,
 			"is short of space, and codes "+waiting+" without waiting for lod.*.ec_delay",
@@ -69,14 +74,19 @@ func (c *Cluster) checkCoding() (found []admin.Finding) {
 // mismatches is critical because the data may be wrong already, and an object that is computed from such parity would be.
 func mismatches(s *redundancy.Coding) admin.Finding {
 	title := "has " + phrase.Count(s.MismatchFiles, "file whose parity does not fit its data", "files whose parity does not fit their data")
-	if named := uint64(len(s.Mismatches)); named > 0 {
-		title += ": " + phrase.Printable(strings.Join(s.Mismatches, ", "))
-		if named < s.MismatchFiles {
-			title += " and others"
-		}
-	}
-	return admin.Critical.Finding(admin.KindParityMismatch, fileSystem, title,
+	return admin.Critical.Finding(admin.KindParityMismatch, fileSystem, title+someNames(s.Mismatches, s.MismatchFiles),
 		"The checksums do not tell which is wrong, and a lost object would be reconstructed with wrong bytes. Take no server down. "+
 			"Check each file's contents, and restore it from a backup if they are wrong. "+
 			"If they are right, compute its parity anew: lfs mirror resync FILE")
+}
+
+// someNames ends a title about so many files with the names that are known.
+func someNames(names []string, files uint64) (text string) {
+	if len(names) == 0 {
+		return ""
+	}
+	if text = ": " + phrase.Printable(strings.Join(names, ", ")); uint64(len(names)) < files {
+		text += " and others"
+	}
+	return text
 }

@@ -38,6 +38,7 @@ func TestFindingsAboutCoding(t *testing.T) {
 		"its files":        {status{FailureDomains: 3, Coding: waiting}, admin.Warning, ": 7 files stay mirrored (4+2 needs 6, it has 3) Each"},
 		"a pool":           {status{FailureDomains: 6, Coding: inPool}, admin.Warning, "1 file stays mirrored (2+1 needs 3, the pool fast has 2)"},
 		"paused":           {status{Coding: coding{WaitingFiles: 2, Paused: true}}, admin.Warning, "Upgrade strake there"},
+		"held":             {status{Coding: coding{WaitingFiles: 2, HeldFiles: 2, Held: []string{"/a"}}}, admin.Hint, "snapshots keep mirrored: /a and others"},
 		"hurried":          {status{Coding: coding{WaitingFiles: 2, Hurried: true}}, admin.Hint, "lod.*.ec_delay"},
 		"a mismatch":       {status{Coding: coding{MismatchFiles: 2, Mismatches: []string{"/a\n"}}}, admin.Critical, `"/a\n" and others`},
 		"degraded":         {status{DegradedFiles: 1, UnplacedFiles: 1, Coding: coding{CodedFiles: 1}}, admin.Warning, "or coded object"},

@@ -15,7 +15,7 @@ func (r Report) Public() Report {
 	if r.Redundancy != nil {
 		copied := *r.Redundancy
 		copied.Status.Unrepairable = nil
-		copied.Status.Coding.Mismatches, copied.Status.Coding.Thaws = nil, nil
+		copied.Status.Coding.Mismatches, copied.Status.Coding.Thaws, copied.Status.Coding.Held = nil, nil, nil
 		r.Redundancy = &copied
 	}
 	return r

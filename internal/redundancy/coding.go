@@ -24,6 +24,9 @@ type Coding struct {
 	Paused bool `json:"paused,omitempty"`
 	// Hurried says that files are coded before ec_delay has passed, because space is short.
 	Hurried bool `json:"hurried,omitempty"`
+	// HeldFiles are due, and stay mirrored because a snapshot has older bytes of them. The count ends at 4096. Held names the first few.
+	HeldFiles uint64   `json:"held_files,omitempty"`
+	Held      []string `json:"held,omitempty"`
 	// Thaws are the files whose writers wait for coded components to become mirrors.
 	Thaws []Thaw `json:"thaws,omitempty"`
 	// MismatchFiles have parity that does not fit their data. Mismatches names the first few, by path or else by FID.

@@ -2,11 +2,13 @@ package cluster_test
 
 import (
 	"bytes"
+	"errors"
 	"syscall"
 	"testing"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/lov"
 )
@@ -22,12 +24,28 @@ type objectFile struct {
 	writer, other *mount
 	near, far     *client.Handle
 	want          []byte
+	// cool runs after each change, with the file closed. It may be nil.
+	cool func(fid.FID)
+}
+
+// rest closes the file, cools it, and opens it again.
+func (f *objectFile) rest() {
+	if f.cool == nil {
+		return
+	}
+	id := f.near.FID()
+	must(f.t, errors.Join(f.near.Fsync(bg), f.far.Fsync(bg)))
+	f.near.Release()
+	f.far.Release()
+	f.cool(id)
+	f.near, f.far = f.writer.open(id, syscall.O_RDWR), f.other.open(id, syscall.O_RDWR)
 }
 
 func (f *objectFile) put(b []byte, off int) {
 	f.writer.write(f.near, b, uint64(off))
 	f.resize(max(len(f.want), off+len(b)))
 	copy(f.want[off:], b)
+	f.rest()
 }
 
 // resize changes want as a truncate would.
@@ -41,6 +59,7 @@ func (f *objectFile) truncate(size int) {
 	setting := client.Setting{Valid: attr.ValidSize, Attr: attr.Attr{Size: uint64(size)}, Handle: f.near}
 	must(f.t, f.writer.Setattr(bg, &root, f.near.FID(), &setting, new(attr.Attr)))
 	f.resize(size)
+	f.rest()
 }
 
 // check compares size and bytes on both clients with want.
@@ -93,11 +112,12 @@ func objectCases() map[string]func(f *objectFile) {
 			f.resize(objectPiece)
 		},
 		"append": func(f *objectFile) {
-			for i, h := range []*client.Handle{f.near, f.far, f.near} {
-				record := healBytes(3000 + i)
+			for i := range 3 {
+				h, record := []*client.Handle{f.near, f.far}[i%2], healBytes(3000+i)
 				_, err := h.Write(bg, &client.Write{Data: [][]byte{record}, HasFlags: true, Append: true})
 				must(f.t, err)
 				f.want = append(f.want, record...)
+				f.rest()
 			}
 		},
 		"usage": func(f *objectFile) {
@@ -111,7 +131,7 @@ func objectCases() map[string]func(f *objectFile) {
 }
 
 func TestObjectsOfEveryKindConform(t *testing.T) {
-	s := newHealCluster(t, "a", "b")
+	s := newHealCluster(t, "a", "b", "c")
 	other := s.mount(false)
 	stripe := layout.Plain(1, 1<<20)
 	mirror := layout.Plain(1, 1<<20)
@@ -119,15 +139,21 @@ func TestObjectsOfEveryKindConform(t *testing.T) {
 	var dom layout.Layout
 	dom.Components = []layout.Component{{ID: 1, Pattern: layout.OnMDT, StripeSize: 1 << 20, StripeOffset: layout.OffsetAny}}
 	dom.Components[0].Extent.End = 1 << 20
-	for kind, template := range map[string]*layout.Layout{"stripe": &stripe, "mirror": &mirror, "DoM": &dom} {
+	coded := codedLayout(1 << 20)
+	cooling := map[string]func(fid.FID){"coded": s.code, "decoded": func(f fid.FID) {
+		s.code(f)
+		s.damage(s.shard(f, 0), 0)
+	}}
+	for kind, template := range map[string]*layout.Layout{"stripe": &stripe, "mirror": &mirror, "DoM": &dom, "coded": &coded, "decoded": &coded} {
 		for name, run := range objectCases() {
 			t.Run(kind+"/"+name, func(t *testing.T) {
-				f := objectFile{t: t, writer: s.m, other: other}
+				f := objectFile{t: t, writer: s.m, other: other, cool: cooling[kind]}
 				f.near = s.m.createBy(template.Append(nil), kind+name, syscall.O_RDWR)
-				defer f.near.Release()
+				defer func() { f.near.Release() }()
 				f.far = other.open(f.near.FID(), syscall.O_RDWR)
-				defer f.far.Release()
+				defer func() { f.far.Release() }()
 				run(&f)
+				f.rest()
 				f.check()
 			})
 		}

@@ -61,11 +61,16 @@ func newEmptyGroup(t testing.TB, namespaces, clients int) *replicaGroup {
 	return &replicaGroup{mounts: &mounts{cluster: c}, t: t, opts: opts, limit: startTimeout}
 }
 
-// startCombined starts a new host as MDS and OSS. It has a host name of its own, which is its failure domain.
-func (g *replicaGroup) startCombined(h *replicaHost) {
+// becomeHost gives a new MDS other roles, and a host name of its own, which is its failure domain.
+func (h *replicaHost) becomeHost(roles string) {
 	role := slices.Index(h.args, "--role=mds")
-	h.args[role] = "--role=mds,oss"
+	h.args[role] = roles
 	h.args = slices.Insert(h.args, role-1, "unshare", "--uts", "sh", "-c", `echo "$0" >/proc/sys/kernel/hostname && exec "$@"`, h.name)
+}
+
+// startCombined starts a new host as MDS and OSS.
+func (g *replicaGroup) startCombined(h *replicaHost) {
+	h.becomeHost("--role=mds,oss")
 	if len(g.members) > 0 {
 		g.startJoining(h)
 	} else {

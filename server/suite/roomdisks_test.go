@@ -13,7 +13,7 @@ import (
 
 // diskKinds returns the faults of one disk, such as hang-mdt and hang-ost.
 func (r *machineRoom) diskKinds() (kinds []faultKind) {
-	anOST := func(h *roomHost) *roomDisk { return h.disks[1+r.rnd.IntN(2)] }
+	anOST := func(h *roomHost) *roomDisk { return h.ostDisks()[r.rnd.IntN(roomOSTsPerHost)] }
 	for _, k := range []struct {
 		name     string
 		begin    func(*roomDisk) roomFault

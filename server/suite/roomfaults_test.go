@@ -91,7 +91,7 @@ func (r *machineRoom) cutPower(hosts ...*roomHost) (f roomFault) {
 
 // cycleAll cuts the power of all hosts, and starts them at once.
 func (r *machineRoom) cycleAll(*roomHost) roomFault {
-	f := r.cutPower(r.racks...)
+	f := r.cutPower(r.servers...)
 	f.end()
 	return roomFault{parts: f.parts, unnamed: true}
 }
@@ -129,7 +129,7 @@ func (r *machineRoom) partitionOneWay(h *roomHost, inbound bool) roomFault {
 
 // cutOpposite cuts each mount off from another host, so that both ask to give up a copy. These are two faults, and one mount has to wait.
 func (r *machineRoom) cutOpposite(h *roomHost) roomFault {
-	other := r.racks[(slices.Index(r.racks, h)+1)%roomHosts]
+	other := r.racks[(slices.Index(r.racks, h)+1)%len(r.racks)]
 	defer r.separate(r.client(r.t, 0), h.node)()
 	defer r.separate(r.client(r.t, 1), other.node)()
 	time.Sleep(7 * time.Second) // After lock_timeout that mount would be evicted.

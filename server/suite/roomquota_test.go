@@ -13,7 +13,7 @@ func TestOSTOutOfTheQuotaMastersReach(t *testing.T) {
 	if !soak() {
 		t.Skip("starts the torture's cluster: make soak")
 	}
-	r := newMachineRoom(t, seed(t))
+	r := newMachineRoom(t, smallRoom, seed(t))
 	const user = 4711
 	r.lfs(t, "setquota", "-u", fmt.Sprint(user), "-B", "1G", r.mnt)
 	path := filepath.Join(r.open777(t, "limited"), "f")

@@ -115,10 +115,10 @@ func (s *roomSnapshots) finish() {
 
 // TestSnapshotsOutlastEveryOST: under the torture's load, the disk of each OST in turn fails and is replaced.
 func TestSnapshotsOutlastEveryOST(t *testing.T) {
-	r := newMachineRoom(t, seed(t))
+	r := newMachineRoom(t, smallRoom, seed(t))
 	var disks []*roomDisk
 	for _, h := range r.racks {
-		disks = append(disks, h.disks[1:]...)
+		disks = append(disks, h.ostDisks()...)
 	}
 	r.torture(len(disks), func([]roomFinding) {
 		fault := r.swapDisk(disks[0])

@@ -23,7 +23,7 @@ const (
 // TestTorture: whatever one disk or host does, applications see a pause at most, and health names the faulty part and no other.
 // A new feature joins this test, in machineRoom, its load or its kinds of faults.
 func TestTorture(t *testing.T) {
-	r := newMachineRoom(t, seed(t))
+	r := newMachineRoom(t, smallRoom, seed(t))
 	next := r.shuffledKinds(func(faultKind) bool { return true })
 	pauses, namings := map[string]time.Duration{}, map[string]time.Duration{}
 	r.torture(envCount(t, "STRAKE_SUITE_FAULTS", size(4, 200)), func(before []roomFinding) {
@@ -39,7 +39,7 @@ func TestTorture(t *testing.T) {
 
 // TestTortureWithTwoFaults: while faults of two hosts overlap calls may wait, but bytes stay right, and all heals afterwards.
 func TestTortureWithTwoFaults(t *testing.T) {
-	r := newMachineRoom(t, seed(t))
+	r := newMachineRoom(t, smallRoom, seed(t))
 	next := r.shuffledKinds(func(k faultKind) bool { return k.overlaps })
 	r.torture(envCount(t, "STRAKE_SUITE_FAULTS", size(2, 60))/2, func([]roomFinding) {
 		var faults []roomFault
@@ -194,10 +194,10 @@ func (r *machineRoom) verifyStored() {
 	r.snapshots.finish()
 	run(t, "", check...)
 	var hosts []string
-	for _, h := range r.racks {
+	for _, h := range r.servers {
 		hosts = append(hosts, h.name)
 	}
-	if out := r.mustLctl(t, hosts, "quota", "check"); strings.Count(out, "no drift") != 1+2*roomHosts {
+	if out := r.mustLctl(t, hosts, "quota", "check"); strings.Count(out, "no drift") != 1+roomOSTsPerHost*len(r.servers) {
 		t.Errorf("a count of all files:\n%s", out)
 	}
 	r.ctl(r.leader(), "snapshot_create", "-n", "last")
@@ -207,7 +207,7 @@ func (r *machineRoom) verifyStored() {
 	verifyTree(t, r.cluster, r.mnt)
 	r.snapshots.verify(r.mnt, "after the loss of all power")
 	r.client(t, 0).terminate(t)
-	for _, h := range r.members { // stopAndCompare starts the replicas without their OSTs.
+	for _, h := range r.servers { // stopAndCompare starts the replicas without their OSTs.
 		h.terminate(t)
 	}
 	must(t, poll(r.limit, r.stopAndCompare))
@@ -223,7 +223,7 @@ func (r *machineRoom) loseEverything() {
 	for i := range r.at {
 		r.killClient(t, i)
 	}
-	r.cutPower(r.racks...).end()
+	r.cutPower(r.servers...).end()
 	r.whole()
 	r.startClient(t, 0)
 	checked := 0

@@ -43,6 +43,9 @@ func printCoding(c *redundancy.Coding, row func(key string, value any)) {
 	if c.Hurried {
 		row("coding", "does not wait for ec_delay: space is short")
 	}
+	if c.HeldFiles > 0 {
+		row("stay_mirrored", fmt.Sprintf("%d, of which a snapshot has older bytes", c.HeldFiles))
+	}
 	for _, u := range c.Unfit {
 		if u.Pool != "" {
 			u.Code += " in pool " + u.Pool

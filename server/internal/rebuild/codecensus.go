@@ -172,6 +172,7 @@ func (k *coder) codingStatus(v *view, c *census) (s redundancy.Coding) {
 		return cmp.Or(cmp.Compare(a.Code, b.Code), cmp.Compare(a.Pool, b.Pool))
 	})
 	s.MismatchFiles, s.Mismatches = k.mismatches.summary()
+	s.HeldFiles, s.Held = k.heldBack.summary()
 
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -52,10 +52,11 @@ func roomOf(s osp.Space) roomLevel {
 
 // coder is the healer's part in erasure coding, besides the steps: it takes orders, walks the cold queue, and scrubs parity.
 type coder struct {
-	h          *Healer
-	cold       coldQueue
-	mismatches mismatches
-	thawing    map[*job]struct{} // those that a writer has waited for; guarded by Healer.mu
+	h    *Healer
+	cold coldQueue
+	// mismatches have parity that does not fit their data. heldBack stay mirrored because of a snapshot.
+	mismatches, heldBack notedFiles
+	thawing              map[*job]struct{} // those that a writer has waited for; guarded by Healer.mu
 }
 
 // coldQueue is the healer's place in the MDT's cold queue.
@@ -95,7 +96,6 @@ func (k *coder) walkCold() {
 	h := k.h
 	q, v := &k.cold, h.view.Load()
 	if !h.census.Load().hasCodes() {
-		k.forgetUncoded()
 		q.saved.Store(0)
 		q.walking.Store(false)
 		return
@@ -104,7 +104,6 @@ func (k *coder) walkCold() {
 		q.saved.Store(saved)
 	}
 	q.paused.Store(h.o.Files.OldWriters())
-	k.forgetUncoded()
 	epochs := h.o.Epochs()
 	now := walkConditions{view: v, snapshots: len(epochs), paused: q.paused.Load()}
 	if len(epochs) > 0 {

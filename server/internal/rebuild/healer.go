@@ -144,7 +144,9 @@ func (h *Healer) Run() {
 	h.running.Go(func() { h.repeat(h.rescan, 0, h.reattachInBackground) })
 	h.running.Go(func() { h.repeat(h.reindex, 0, h.buildIndex) })
 	h.running.Go(func() { h.every(busyTick, h.coder.walkCold) })
+	h.coder.loadMismatches()
 	h.running.Go(func() { h.every(idleTick, h.coder.scrubParity) })
+	h.running.Go(func() { h.every(idleTick, h.coder.forgetOutdated) })
 	var seen *view
 	rebuilding := map[layout.OSTIndex]bool{}
 	for h.ctx.Err() == nil {

@@ -295,9 +295,13 @@ func (h *Healer) runStep(j *job, pool lane) {
 	if errors.Is(err, errDamaged) {
 		name = h.o.NameOf(j.fid)
 	}
+	held, isHeld := errors.AsType[heldBackError](err)
+	if isHeld {
+		h.coder.heldBack.add(j.fid, h.o.NameOf(j.fid))
+	}
 	h.mu.Lock()
 	now := time.Now()
-	if held, ok := errors.AsType[heldBackError](err); ok {
+	if isHeld {
 		j.heldBack, err = append(slices.Clone(j.heldBack), held.component), nil
 	}
 	if errors.Is(err, errDamaged) {

@@ -14,8 +14,8 @@ import (
 )
 
 // Spec is the journal's table on the MDT's device. Keys are text: "drain/INDEX" and "rebalance" for jobs that are
-// under way, with the value 1; "down/INDEX" for an OST that is down, with the milliseconds so far. Values have 8
-// bytes, big-endian.
+// under way, with the value 1; "down/INDEX" for an OST that is down, with the milliseconds so far; "parity/…" for
+// the scrub of parity, and "mismatch/FID" for what it has found. Values have 8 bytes, big-endian.
 func Spec() store.Spec { return store.Spec{Name: "mover"} }
 
 // RebalanceKey is the key of a rebalance.

@@ -4,15 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/heal"
 )
@@ -144,59 +141,6 @@ func (k setCheck) verifyRange(ctx context.Context, start uint64) (found []*wirep
 		k.h.coder.noteMismatch(k.file.FID)
 	}
 	return found, next, err
-}
-
-// mismatchesMax bounds the files that are remembered to have parity that does not fit.
-const mismatchesMax = 4096
-
-// mismatches has the names of those files. A restart forgets them until the next scrub.
-type mismatches struct {
-	mu    sync.Mutex
-	names map[fid.FID]string // guarded by mu
-}
-
-func (k *coder) noteMismatch(f fid.FID) {
-	h := k.h
-	m, name := &k.mismatches, h.o.NameOf(f)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if _, known := m.names[f]; known || len(m.names) == mismatchesMax {
-		return
-	}
-	if m.names == nil {
-		m.names = map[fid.FID]string{}
-	}
-	m.names[f] = name
-	h.note(stats.Event{
-		Kind: stats.EventDamage, Trouble: 2, Subject: f.String(), Title: "has parity that does not fit its data",
-		Cause: "check its contents, then run lfs mirror resync to make the parity anew",
-	})
-}
-
-func (m *mismatches) forget(f fid.FID) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	delete(m.names, f)
-}
-
-func (m *mismatches) summary() (count uint64, names []string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	names = slices.Sorted(maps.Values(m.names))
-	return uint64(len(names)), names[:min(len(names), namedMax)]
-}
-
-// forgetUncoded forgets the mismatches of files that are gone, or have no parity any more.
-func (k *coder) forgetUncoded() {
-	h := k.h
-	k.mismatches.mu.Lock()
-	files := slices.Collect(maps.Keys(k.mismatches.names))
-	k.mismatches.mu.Unlock()
-	for _, f := range files {
-		if file, err := h.o.Files.File(f); errors.Is(err, heal.ErrGone) || err == nil && !file.Layout.HasSeal() {
-			k.mismatches.forget(f)
-		}
-	}
 }
 
 // The journal's keys for the scrub of parity: the end of the MDT's scrub that it has followed last, and the file that it has come to.

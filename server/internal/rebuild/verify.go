@@ -46,7 +46,7 @@ func (h *Healer) verify(ctx context.Context, f fid.FID, request *wirepb.MirrorRe
 		reply.BytesDone, reply.BytesLeft = at.progress(file, stripes)
 		if int(at.Stripe) >= len(stripes) {
 			if repairs {
-				h.coder.mismatches.forget(f)
+				h.coder.forgetMismatch(f)
 			}
 			return reply, nil
 		}
