@@ -1,8 +1,10 @@
 package suite
 
 import (
+	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"syscall"
 	"testing"
 	"time"
@@ -136,26 +138,23 @@ func TestAReaderStandsStillAcrossAThaw(t *testing.T) {
 	slow := c.server(t, int(shards[1].OST)).name
 	c.whileStopped([]layout.OSTIndex{shards[0].OST}, func() {
 		c.want(name, data)
-		f, err := os.OpenFile(c.at[0]+name, os.O_RDONLY|syscall.O_DIRECT, 0)
-		must(t, err)
-		defer f.Close()
 		c.fail(t, slow, "delay_request", "60000", "op:read+times:1")
-		got, done := make([]byte, stripeBytes), make(chan error, 1)
-		go func() {
-			_, err := f.ReadAt(got, 0)
-			done <- err
-		}()
+		// The reader is a process of its own: with a file of the frozen mount open, this one could start no command.
+		var got bytes.Buffer
+		dd := exec.Command("dd", "if="+c.at[0]+name, "iflag=direct", "bs=64K", "count=1")
+		dd.Stdout = &got
+		must(t, dd.Start())
 		c.waitFailed(t, slow, 0)
 		reader.signal(t, syscall.SIGSTOP)
 		within(t, 2*time.Minute, "a write beside the frozen reader", func() error { return c.overwrite(1, name, data, stripeBytes) })
 		c.set(t, slow, "fail_loc=0")
 		reader.signal(t, syscall.SIGCONT)
 		within(t, time.Minute, "the read", func() error {
-			if err := <-done; err != nil { // The MDT has evicted the reader.
+			if err := dd.Wait(); err != nil { // The MDT has evicted the reader.
 				t.Logf("the read gives %v", err)
 				return nil
 			}
-			return differ(got, data[:stripeBytes], 0)
+			return differ(got.Bytes(), data[:stripeBytes], 0)
 		})
 	})
 	c.want(name, data)
@@ -175,7 +174,7 @@ func TestATruncateThatWaitsForAThaw(t *testing.T) {
 	})
 	within(t, time.Minute, "the truncate", func() error { return <-done })
 	c.want(name, data[:1000])
-	if n := c.logged("evict"); n > 0 {
+	if n := c.logged(`"msg":"evict`); n > 0 {
 		t.Errorf("the servers have logged %d evictions", n)
 	}
 }
