@@ -53,7 +53,7 @@ func TestCodedFilesInPoolsAndInTheTrash(t *testing.T) {
 	c.wantWithoutEach(name, data)
 }
 
-// TestOSTsOfACodedFileArePutBack to before its last write: one is reconstructed by itself, and with two the administrator has to accept.
+// TestOSTsOfACodedFileArePutBack: the OST of a stripe, and then that of the parity, return to a state before the file's last write.
 func TestOSTsOfACodedFileArePutBack(t *testing.T) {
 	c := newCodedCluster(t, clusterOptions{servers: 3})
 	name := c.directory("d", codedTemplate(twoPlusOne)) + "/f"
@@ -94,9 +94,7 @@ func TestMaintenanceCountsShards(t *testing.T) {
 	l, err := layoutAt(g.mnt + "/d/f")
 	must(t, err)
 	for object := range l.Objects {
-		for _, h := range g.hosts[1:2] {
-			_, _ = g.lctlOf(t, []string{h.name}, "target_stop", osp.TargetName("strake", object.OST)) // It has one of them.
-		}
+		_, _ = g.lctlOf(t, []string{g.hosts[1].name}, "target_stop", osp.TargetName("strake", object.OST)) // The host has one of them.
 	}
 	awaitDegraded := func() error {
 		if s := g.rebuildStatus(t, g.leader().node); s.DegradedFiles != 1 {

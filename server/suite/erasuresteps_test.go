@@ -174,7 +174,7 @@ func TestATruncateThatWaitsForAThaw(t *testing.T) {
 	})
 	within(t, time.Minute, "the truncate", func() error { return <-done })
 	c.want(name, data[:1000])
-	if n := c.logged(`"msg":"evict`); n > 0 {
+	if n := c.logged("client evicted"); n > 0 {
 		t.Errorf("the servers have logged %d evictions", n)
 	}
 }

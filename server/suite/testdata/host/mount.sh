@@ -164,6 +164,8 @@ cat >verbs <<END
 0 lfs migrate b/f -i 0
 0 lfs mirror create -N2 b/m
 0 lfs mirror verify b/m
+0 lfs setstripe --ec 2+1 b/coded
+0 lfs getstripe --ec-map b/coded
 0 lfs trash list b
 1 lfs trash restore b/never
 0 lfs trash empty b
