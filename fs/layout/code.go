@@ -172,6 +172,13 @@ func (c *Component) shardAt(index StripeIndex) (largest Shard) {
 	return largest
 }
 
+// CodedVersion stands for the data version of each stripe of a coded component, whose objects may be lost. Its bytes can change only between
+// two seals. The factor keeps a sum of such versions from meeting one of objects' versions.
+func (c *Component) CodedVersion() uint64 {
+	const goldenRatio = 0x9e3779b97f4a7c15
+	return uint64(c.Seal.Gen) * goldenRatio >> 16
+}
+
 // CodedBlocks returns the blocks of 512 bytes of a coded component's data and of its parity, and zeros for any other component.
 func (c *Component) CodedBlocks() (data, parity uint64) {
 	if !c.Coded() {

@@ -180,8 +180,7 @@ func (o *coded) glimpseUnlocked(_ context.Context, sl *slot) (Sizes, error) {
 	return s, nil
 }
 
-// Version is 0, as the MDT counts it. Whoever changes the bytes has to thaw them first, which gives the stripe a version again.
-func (*coded) Version(context.Context) (uint64, error) { return 0, nil }
+func (o *coded) Version(context.Context) (uint64, error) { return o.set.c.CodedVersion(), nil }
 
 func (o *coded) reader(uint64) *osc.Object {
 	if m := o.own(); m != nil {
@@ -202,7 +201,7 @@ func (o *coded) advise(ctx context.Context, drop bool, e extent.Extent) error {
 	return nil
 }
 
-// errSealed is what a change of a coded stripe would get. None comes so far: see File.relyUnsealed.
+// errSealed is what a change of a coded stripe would get. File.relyUnsealed has the component thawed before any change.
 var errSealed = status.Errorf(status.IO, "lov: a coded component was about to be changed")
 
 func (*coded) write(context.Context, *span, writing, layout.Chunk, []byte) (int, error) {

@@ -20,7 +20,7 @@ const (
 func (m *MDC) AwaitThaw(ctx context.Context, q *wirepb.MirrorRequest) error {
 	for began := time.Now(); ; {
 		var reply wirepb.MirrorReply
-		switch err := m.ManageMirrors(ctx, new(Caller), q, &reply); {
+		switch err := m.withOST(ctx, func() error { return m.ManageMirrors(ctx, new(Caller), q, &reply) }); {
 		case status.Of(err) == status.Again: // The MDT has just started.
 		case err != nil || len(reply.Cursor) == 0:
 			return err

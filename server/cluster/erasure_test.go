@@ -9,6 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/redundancy"
 )
@@ -72,6 +73,14 @@ func TestScrubFindsParityThatDoesNotFit(t *testing.T) {
 	if found, _ := s.mirror(f, wirepb.MirrorRequest_VERIFY); len(found) != 1 || !found[0].Parity || found[0].Damaged {
 		t.Errorf("VERIFY finds %v", found)
 	}
+	down := s.shard(f, 0).OST
+	s.stopOST(down)
+	s.awaitDegraded(2)
+	if _, problem := s.mirror(f, wirepb.MirrorRequest_REPAIR); problem == "" || !named(s.mds.running().Redundancy()) {
+		t.Errorf("a REPAIR without an OST has ended the finding, or has no problem: %q", problem)
+	}
+	s.startOST(down)
+	s.awaitDegraded(0)
 
 	s.mirror(f, wirepb.MirrorRequest_REPAIR)
 	s.restartMDT()
@@ -122,5 +131,25 @@ func TestRebalanceKeepsShardsApart(t *testing.T) {
 	}
 	for _, f := range files {
 		s.wantDecodable(f, data)
+	}
+}
+
+// A migration relies on the version to notice a write.
+func TestAWriteBetweenTwoCodingsChangesTheDataVersion(t *testing.T) {
+	s := newHealCluster(t, "a", "b", "c")
+	f := s.codedFile("f", healBytes(200_000))
+	version := func() string {
+		b, err := s.m.GetVirtual(bg, &root, f, virtual.Version, nil)
+		must(t, err)
+		return string(b)
+	}
+	before := version()
+	h := s.m.open(f, syscall.O_RDWR)
+	s.m.write(h, healBytes(10), 0)
+	must(t, h.Fsync(bg))
+	h.Release()
+	s.code(f)
+	if after := version(); after == before {
+		t.Errorf("the version is still %q", after)
 	}
 }

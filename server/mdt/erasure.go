@@ -116,7 +116,7 @@ func (p *layoutPlan) awaitCoding(places layout.Places, f fid.FID) error {
 	return nil
 }
 
-// mayThaw checks a THAW or a CUT of q.child. A CUT destroys data, so it is for the writer that the truncate has made of its client.
+// mayThaw checks a THAW or a CUT of q.child. A CUT destroys data, so only a writer may send it. A truncate makes its client one.
 func (q *request) mayThaw(verb wirepb.MirrorRequest_Verb) error {
 	switch n := &q.child; {
 	case !n.IsFile():

@@ -23,7 +23,8 @@ func (s *Set) Version(ctx context.Context, l *layout.Layout) (uint64, error) {
 	g.SetLimit(versionsAtOnce)
 	var sum atomic.Uint64
 	for i := range l.Components {
-		if l.Components[i].Coded() { // Its bytes cannot change, and its objects may be lost.
+		if c := &l.Components[i]; c.Coded() {
+			sum.Add(uint64(len(c.Stripes)) * c.CodedVersion())
 			continue
 		}
 		for _, st := range l.Components[i].Stripes { // Each copy counts its own versions: those of the primaries are the file's.

@@ -138,6 +138,10 @@ func TestAThawCountsAgainstQuota(t *testing.T) {
 	if err := c.overwrite(0, dir+"/f", data, 0); !errors.Is(err, unix.EDQUOT) {
 		t.Errorf("an overwrite beyond the quota gives %v", err)
 	}
+	if err := os.Truncate(c.at[0]+dir+"/f", 30<<20); !errors.Is(err, unix.EDQUOT) {
+		t.Errorf("a truncate beyond the quota gives %v", err)
+	}
+	c.want(dir+"/f", data)
 	c.wantStates(dir+"/f", "c")
 	c.lfs(t, "setquota", "-p", "7", "-B", "90M", c.at[0])
 	c.await("a thaw within the quota", func() bool { return c.overwrite(0, dir+"/f", data, 0) == nil })
@@ -222,4 +226,36 @@ func TestCodedFilesAfterARestore(t *testing.T) {
 			c.want(name, data)
 		}
 	})
+}
+
+// TestAWriteWithoutEnoughShards ends after io_timeout, and at once if the objects are gone or their OSTs are given up.
+func TestAWriteWithoutEnoughShards(t *testing.T) {
+	c := newCodedCluster(t, clusterOptions{servers: 3, extra: map[string]string{"client1": "-o io_timeout=3s"}})
+	dir := c.directory("d", codedTemplate(twoPlusOne))
+	data := c.write(dir+"/f", 1<<20)
+	c.write(dir+"/gone", 1<<20)
+	c.code(dir + "/f")
+	c.code(dir + "/gone")
+	wantError := func(what string, mount int, name string, want ...error) {
+		within(t, time.Minute, what, func() error {
+			if err := c.overwrite(mount, name, data, 0); !slices.ContainsFunc(want, func(e error) bool { return errors.Is(err, e) }) {
+				return fmt.Errorf("it gives %v, want one of %v", err, want)
+			}
+			return nil
+		})
+	}
+	gone := c.shards(dir + "/gone")[:2]
+	c.whileStopped(c.allOSTs(), func() { must(t, errors.Join(os.Remove(c.fileOf(gone[0])), os.Remove(c.fileOf(gone[1])))) })
+	wantError("a write without objects", 0, dir+"/gone", unix.EIO)
+	must(t, os.Remove(c.at[0]+dir+"/gone"))
+	c.whileStopped(c.allOSTs()[:2], func() {
+		wantError("a write with io_timeout", 1, dir+"/f", unix.EIO, unix.ETIMEDOUT)
+		c.admin("deactivate", "-P", "strake-OST0000")
+		c.admin("deactivate", "-P", "strake-OST0001")
+		wantError("a write without OSTs", 0, dir+"/f", unix.EIO)
+		c.admin("activate", "-P", "strake-OST0000")
+		c.admin("activate", "-P", "strake-OST0001")
+	})
+	c.await("the activation", func() bool { _, err := readDirect(c.at[0] + dir + "/f"); return err == nil })
+	must(t, differ(readPastCache(t, c.at[0]+dir+"/f"), data, 0))
 }

@@ -108,7 +108,7 @@ const (
 	// READ returns the next bytes of the one mirror in mirrors, in whatever state it is.
 	MirrorRequest_READ MirrorRequest_Verb = 6
 	// THAW has the sealed components that overlap [start, end) turned back into mirrors. It replies at once, and the sender repeats it while
-	// the reply has a cursor. It fails with ENOSPC or EDQUOT if there is no room, and has changed nothing then.
+	// the reply has a cursor. It fails with ENOSPC or EDQUOT if there is no room, and with NO_OST while too many OSTs are down.
 	MirrorRequest_THAW MirrorRequest_Verb = 7
 	// CUT is THAW before a truncate to the size start. The components behind that lose their objects instead, unless a snapshot needs them.
 	MirrorRequest_CUT MirrorRequest_Verb = 8

@@ -47,7 +47,7 @@ func (c *codeCounts) add(l *layout.Layout, n int64) {
 	}
 }
 
-// setCount is how a set fares. It counts as so many copies, on so many hosts, that it survives the loss of all but one.
+// setCount is how a set fares. A set that survives N more failures counts as N+1 copies, and likewise for hosts.
 type setCount struct {
 	copies, hosts int
 	// unplaced says that a shard is unusable, and has no OST to go to. noDomain says that room is not all that it lacks.

@@ -81,8 +81,8 @@ func (h *Healer) isSound(file *heal.File, o layout.Copy) bool {
 	return h.view.Load().osts[o.OST].ready && h.checkLength(file, c, o) == nil
 }
 
-// acceptShard decides on an outdated object of a coded component. One that has been sealed since before its OST's state has the right bytes,
-// but nothing tells that. So it is reconstructed if that is possible. If not, the component gives up its parity, which may not fit the object.
+// acceptShard decides on an outdated object of a coded component. It may still have the right bytes, but nothing
+// tells that. So it is reconstructed if that is possible. If not, the component gives up its parity, which may not fit the object.
 func (h *Healer) acceptShard(ctx context.Context, file *heal.File, c *layout.Component, offered layout.Copy) error {
 	set := c.SetOf(offered.Index)
 	var shards []layout.Copy
@@ -98,8 +98,13 @@ func (h *Healer) acceptShard(ctx context.Context, file *heal.File, c *layout.Com
 	if len(slices.DeleteFunc(aged, func(o agedCopy) bool { return o.outdated || !o.hasData() })) >= int(set.Data) {
 		return errors.New("it is not needed, because the other objects of its erasure code have its current bytes")
 	}
+	for index := range layout.StripeIndex(len(c.Stripes)) {
+		if o, present := c.ShardAt(index); !present || !h.isSound(file, o) {
+			return errors.New("accepting it would drop the parity, which another stripe needs: that one is lost, or its OST is down")
+		}
+	}
 	_, err = h.o.Files.Change(ctx, file.FID, func(now *heal.File) error {
-		if same := now.Layout.ByID(c.ID); same != nil && same.Coded() && same.Seal.Gen == c.Seal.Gen {
+		if same := now.Layout.ByID(c.ID); sameObjects(c, same) && slices.Equal(same.Seal.Shards, c.Seal.Shards) {
 			same.Unseal()
 			return nil
 		}

@@ -39,6 +39,13 @@ func (n *notedFiles) add(f fid.FID, name string) bool {
 	return true
 }
 
+func (n *notedFiles) has(f fid.FID) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	_, known := n.names[f]
+	return known
+}
+
 func (n *notedFiles) forget(f fid.FID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

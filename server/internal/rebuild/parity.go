@@ -44,8 +44,11 @@ func (k setCheck) checkRange(ctx context.Context, start uint64) (found []differe
 	var shards []layout.Copy
 	for shard := range k.set.Domains() {
 		o, present := k.c.ShardAt(k.set.Index(shard))
-		switch ost := v.osts[o.OST]; {
-		case (!present || !ost.ready && !ost.expected) && k.rewrites: // The resync that follows mends that, or tells of it.
+		ost := v.osts[o.OST]
+		switch skips := k.rewrites && (!present || !ost.ready && !ost.expected); {
+		case skips && k.h.coder.mismatches.has(k.file.FID):
+			return nil, 0, errors.New("its parity does not fit, and cannot be made anew while an object is lost or its OST is down")
+		case skips: // The resync that follows mends that, or tells of it.
 			return nil, extent.EOF, nil
 		case !present && k.c.IsParity(o.Index):
 			return nil, 0, errors.New("it has lost parity that is not made anew yet: run lfs mirror resync")

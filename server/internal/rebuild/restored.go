@@ -22,7 +22,7 @@ func (x situation) mayElect() bool {
 		o := x.osts[c.OST]
 		return !o.ready && !o.overdue && !(o.away && (o.deactivated || x.leaving(c)))
 	}
-	// A thaw has raised the fences of as many shards as a set has stripes, so it shows in one of any that many more than it has parity.
+	// A thaw under K+M raises the fences of at least K shards. So any M+1 shards tell whether there has been one.
 	for _, s := range setsOf(&x.file.Layout) {
 		set := s.component.SetOf(s.index)
 		if countShards(s, awaited) > 0 && len(x.readable(s.component, set)) <= max(int(set.Parity), int(set.Data)-1) {

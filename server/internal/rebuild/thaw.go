@@ -81,18 +81,39 @@ func (k *coder) serveThaw(ctx context.Context, f fid.FID, request *wirepb.Mirror
 		}
 	}
 	var components []uint32
+	var obstacle error
 	for i := range l.Components {
-		if sealed.Has(i) {
-			components = append(components, l.Components[i].ID)
+		if c := &l.Components[i]; sealed.Has(i) {
+			components = append(components, c.ID)
+			obstacle = cmp.Or(obstacle, h.view.Load().whyUnreadable(c))
 		}
 	}
-	if len(components) == 0 {
-		return &wirepb.MirrorReply{}, nil
+	if len(components) == 0 || errors.Is(obstacle, status.IO) {
+		return &wirepb.MirrorReply{}, obstacle
 	}
-	return k.orderThaw(f, components, request.Cursor)
+	reply, err := k.orderThaw(f, components, request.Cursor, obstacle == nil)
+	return reply, cmp.Or(err, obstacle)
 }
 
-func (k *coder) orderThaw(f fid.FID, components []uint32, cursor []byte) (reply *wirepb.MirrorReply, err error) {
+// whyUnreadable returns an error if a coded component has too few shards in reach: of kind NoOST while it is worth waiting, and else IO.
+func (v *view) whyUnreadable(c *layout.Component) error {
+	if !c.Coded() || v.isReadable(c) {
+		return nil
+	}
+	mayReturn := func(o layout.Copy) bool {
+		ost, known := v.osts[o.OST]
+		return known && (ost.ready || !ost.deactivated)
+	}
+	for set := range c.Sets {
+		if countShards(shardOf(c, set.Index(0)), mayReturn) < int(set.Data) {
+			return status.Errorf(status.IO, "more objects of its coded data are lost or on deactivated OSTs than it has parity")
+		}
+	}
+	return status.Errorf(status.NoOST, "more OSTs of its coded data are down than it has parity")
+}
+
+// orderThaw makes or renews an order. If the thaw can run, slower steps give way to it.
+func (k *coder) orderThaw(f fid.FID, components []uint32, cursor []byte, canRun bool) (reply *wirepb.MirrorReply, err error) {
 	h := k.h
 	name := ""
 	if len(cursor) == 0 {
@@ -115,7 +136,8 @@ func (k *coder) orderThaw(f fid.FID, components []uint32, cursor []byte) (reply 
 		}
 		t.components = slices.Compact(slices.Sorted(slices.Values(slices.Concat(t.components, components))))
 		t.until, t.name, j.thawed = now.Add(thawLease), cmp.Or(name, t.name), true
-		if j.cancel != nil && (j.step == stepEncode || j.step == stepReconstruct) { // Both can wait, and may be slow.
+		// A writer who keeps failing for lack of room must not keep the file degraded.
+		if j.cancel != nil && canRun && (j.step == stepEncode || j.step == stepReconstruct && t.err == nil) {
 			j.cancel()
 		}
 		reply = &wirepb.MirrorReply{Cursor: []byte{t.failures}, BytesDone: t.bytesDone, BytesLeft: t.bytesLeft}
@@ -171,7 +193,7 @@ func (w work) thaw(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	opened, err := w.open(ctx, file, c)
+	opened, err := w.prepareUnseal(ctx, file, c)
 	if err != nil {
 		return err
 	}
@@ -223,9 +245,9 @@ func (w work) chooseMirrors(ctx context.Context, c *layout.Component, ts *target
 	return nil
 }
 
-// open readies all objects of a component that can be reached for the end of its seal. Snapshots are about to read their versions again. A
+// prepareUnseal readies all objects of a component that can be reached for the end of its seal. Snapshots are about to read their versions again. A
 // fence above the seal's tells an MDT that is restored from an earlier backup that its parity is void.
-func (w work) open(ctx context.Context, file *heal.File, c *layout.Component) (*pass, error) {
+func (w work) prepareUnseal(ctx context.Context, file *heal.File, c *layout.Component) (*pass, error) {
 	objects := slices.DeleteFunc(slices.Collect(c.Objects), func(o layout.Copy) bool {
 		shard, present := c.ShardAt(o.Index)
 		return inSync(o) && (shard == o && !present || !w.x.osts[o.OST].ready)
