@@ -61,7 +61,7 @@ func (o *OST) servePunch(e *env.Env, x *target.Export, c *rpc.Call) error {
 	if err := o.cancelEarly(e, x, m.Cancels); err != nil {
 		return err
 	}
-	ch := ofd.Change{Op: ofd.OpPunch, Extent: w.ext, Mtime: attr.Time{Sec: m.MtimeSec, Nsec: m.MtimeNsec}}
+	ch := ofd.Change{Op: ofd.OpPunch, Extent: w.ext, Owner: ownerOf(m.Object, 0, 0, 0), Mtime: attr.Time{Sec: m.MtimeSec, Nsec: m.MtimeNsec}}
 	if m.End == extent.EOF {
 		ch.Op = ofd.OpTruncate
 	}

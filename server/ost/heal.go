@@ -182,6 +182,7 @@ func (o *OST) resize(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.HealRe
 	ch := ofd.Change{
 		Op:       ofd.OpResize,
 		Extent:   extent.Extent{Start: m.Start, End: extent.EOF},
+		Owner:    ownerOf(m.Object, 0, 0, 0),
 		Mtime:    attr.Time{Sec: m.MtimeSec, Nsec: m.MtimeNsec},
 		Outdated: m.Hold == 0,
 	}

@@ -145,7 +145,7 @@ func (r *machineRoom) awaitHealthy() (left []roomFinding) {
 	r.t.Helper()
 	present := func(f roomFinding) bool { return f.warns() && f.names(r.parts()) && !pastEvent.MatchString(f.Title) }
 	for _, h := range r.racks {
-		must(r.t, poll(tortureStall, func() error {
+		err := poll(tortureStall, func() error {
 			found, ok := readHealth(r.toolBinary(r.t), h.sock(r.t))
 			if !ok || slices.ContainsFunc(found, present) {
 				time.Sleep(500 * time.Millisecond)
@@ -153,7 +153,22 @@ func (r *machineRoom) awaitHealthy() (left []roomFinding) {
 			}
 			left = append(left, found...)
 			return nil
-		}))
+		})
+		if err != nil {
+			r.logDamage()
+		}
+		must(r.t, err)
 	}
 	return left
+}
+
+// logDamage tells what the servers know of damaged files, for the report of a failure.
+func (r *machineRoom) logDamage() {
+	for _, h := range r.servers {
+		out, _ := r.lctlOf(r.t, []string{h.name}, "get_param", "osd-strake.*OST*.scrub_status")
+		r.t.Log(out)
+	}
+	r.t.Logf("%+v", r.status())
+	out, _ := output(r.mnt, "sh", "-c", `"$0" lfs find . --damaged | xargs -r "$0" lfs getstripe -v`, r.toolBinary(r.t))
+	r.t.Log(out)
 }

@@ -134,6 +134,29 @@ func TestSnapshotWithoutAnOST(t *testing.T) {
 	c.node(t, "oss0").again(t)
 }
 
+// TestHistoryOfAnUnwrittenObjectIsRepaired: the OST can report the object only if a truncate has told it the file.
+func TestHistoryOfAnUnwrittenObjectIsRepaired(t *testing.T) {
+	c := &mounts{cluster: newCluster(t, layoutProcesses, clusterOptions{osts: 2, extra: twoDomains()})}
+	path := filepath.Join(c.mnt, "sparse")
+	c.setstripe(t, path, 1, "1M")
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	must(t, err)
+	defer f.Close()
+	must(t, errors.Join(f.Truncate(1<<20), f.Sync()))
+	oss := c.node(t, "oss1")
+	oss.signal(t, syscall.SIGSTOP) // After a restart the copies would be compared, which tells the file too.
+	c.makeSnapshot(t, "without")
+	oss.signal(t, syscall.SIGCONT)
+	oss.said(t, "lacks its bytes of a snapshot", 1)
+	must(t, poll(time.Minute, func() error {
+		if n := c.number(t, "oss1", "osd-strake.*.damaged_files"); n > 0 {
+			time.Sleep(100 * time.Millisecond)
+			return retry("%d files stay damaged", n)
+		}
+		return nil
+	}))
+}
+
 func (c *cluster) awaitSettled(t *testing.T) {
 	t.Helper()
 	awaitHealed(t, c.mnt, func() redundancy.Status { return c.rebuildStatus(t, c.node(t, "mds")) }, true)

@@ -117,10 +117,7 @@ func (a *Accounting) recountLocked(ob *Object, fileSize, hostBlocks int64) {
 
 // adoptLocked gives an object the owner that its first writer names. Later only the MDT changes that.
 func (a *Accounting) adoptLocked(ob *Object, owner Owner) {
-	if ob.rec.owner.IsZero() {
-		ob.rec.owner = owner.File
-		ob.rec.stripe = owner.Stripe
-	}
+	ob.rec.adoptFile(owner)
 	if !ob.rec.owned {
 		a.transferLocked(ob, owner.IDs)
 	}

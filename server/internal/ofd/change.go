@@ -39,7 +39,7 @@ type Change struct {
 	Extent extent.Extent
 	// Mode has the flags store.Falloc*.
 	Mode uint32
-	// Owner counts if the change allocates space and the object has none yet.
+	// Owner counts if the object has none yet. Its IDs count only if the change allocates space.
 	Owner Owner
 	Mtime attr.Time
 	// Replay is as in Write.
@@ -152,6 +152,7 @@ func (w *Writer) acquireFor(ctx context.Context, e *env.Env, c *Change) (*Object
 
 // followFileLocked takes size and blocks from the file after a change.
 func (w *Writer) followFileLocked(ob *Object, c *Change) error {
+	ob.rec.adoptFile(c.Owner) // Damage is reported by file.
 	if c.allocates() {
 		w.accounting.adoptLocked(ob, c.Owner)
 	}

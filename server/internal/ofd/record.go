@@ -262,3 +262,11 @@ func DecodeLastChange(v []byte) (version uint64, mtime attr.Time, err error) {
 	err = r.parse(v)
 	return r.upTo, r.mtime, err
 }
+
+// adoptFile notes the object's file and stripe, unless they are known.
+func (r *record) adoptFile(owner Owner) {
+	if r.owner.IsZero() {
+		r.owner = owner.File
+		r.stripe = owner.Stripe
+	}
+}
