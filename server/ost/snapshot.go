@@ -105,6 +105,7 @@ func (s versions) serveSnapshot(e *env.Env, c *rpc.Call, recovering bool) (err e
 		return err
 	}
 	e.WillWait()
+	s.noteOwners(e, &m)
 	switch epoch := fid.Epoch(m.Epoch); {
 	case m.Verb == wirepb.SnapshotRequest_FOLLOW:
 		err = s.undo.Follow(c.Context(), order)
@@ -130,6 +131,15 @@ func (s versions) serveSnapshot(e *env.Env, c *rpc.Call, recovering bool) (err e
 	}
 	c.Reply = r
 	return err
+}
+
+// noteOwners tells the unsure objects their files, under which they are then reported for repair.
+func (s versions) noteOwners(e *env.Env, m *wirepb.SnapshotRequest) {
+	for _, c := range m.Cuts {
+		for _, o := range c.Owners {
+			_ = s.ofd.Objects.NoteFile(e, fid.ObjectID{Group: o.Group, ID: o.Id}, ownerOf(o, 0, 0, 0)) // Package ofd reports damage.
+		}
+	}
 }
 
 func orderOf(m *wirepb.SnapshotRequest) (undo.Order, error) {

@@ -134,20 +134,25 @@ func TestSnapshotWithoutAnOST(t *testing.T) {
 	c.node(t, "oss0").again(t)
 }
 
-// TestHistoryOfAnUnwrittenObjectIsRepaired: the OST can report the object only if a truncate has told it the file.
-func TestHistoryOfAnUnwrittenObjectIsRepaired(t *testing.T) {
+// TestHistoryOfUnwrittenObjectsIsRepaired: no write has told the objects their file, under which their OST has to report them.
+func TestHistoryOfUnwrittenObjectsIsRepaired(t *testing.T) {
 	c := &mounts{cluster: newCluster(t, layoutProcesses, clusterOptions{osts: 2, extra: twoDomains()})}
-	path := filepath.Join(c.mnt, "sparse")
-	c.setstripe(t, path, 1, "1M")
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
-	must(t, err)
-	defer f.Close()
-	must(t, errors.Join(f.Truncate(1<<20), f.Sync()))
+	sizes := map[string]int64{"sparse": 1 << 20, "empty": 0}
+	for name, size := range sizes {
+		path := filepath.Join(c.mnt, name)
+		c.setstripe(t, path, 1, "1M")
+		f, err := os.OpenFile(path, os.O_WRONLY, 0)
+		must(t, err)
+		defer f.Close()
+		if size > 0 {
+			must(t, errors.Join(f.Truncate(size), f.Sync()))
+		}
+	}
 	oss := c.node(t, "oss1")
 	oss.signal(t, syscall.SIGSTOP) // After a restart the copies would be compared, which tells the file too.
 	c.makeSnapshot(t, "without")
 	oss.signal(t, syscall.SIGCONT)
-	oss.said(t, "lacks its bytes of a snapshot", 1)
+	oss.said(t, "lacks its bytes of a snapshot", len(sizes))
 	must(t, poll(time.Minute, func() error {
 		if n := c.number(t, "oss1", "osd-strake.*.damaged_files"); n > 0 {
 			time.Sleep(100 * time.Millisecond)
@@ -155,6 +160,13 @@ func TestHistoryOfAnUnwrittenObjectIsRepaired(t *testing.T) {
 		}
 		return nil
 	}))
+	c.node(t, "mds").terminate(t) // Its catalog has the objects.
+	c.node(t, "mds").again(t)
+	c.node(t, "oss0").terminate(t)
+	for name, size := range sizes {
+		must(t, differ(readPastCache(t, inSnapshot(c.mnt, "without/"+name)), make([]byte, size), 0))
+	}
+	c.node(t, "oss0").again(t)
 }
 
 func (c *cluster) awaitSettled(t *testing.T) {

@@ -15600,7 +15600,9 @@ type SnapshotRequest_Cut struct {
 	Part    SnapshotRequest_Cut_Part `protobuf:"varint,2,opt,name=part,proto3,enum=strake.wire.SnapshotRequest_Cut_Part" json:"part,omitempty"`
 	Transno uint64                   `protobuf:"varint,3,opt,name=transno,proto3" json:"transno,omitempty"`
 	// unsure has the IDs of objects of a MISSED cut that may differ from their other copies.
-	Unsure        []uint64 `protobuf:"varint,4,rep,packed,name=unsure,proto3" json:"unsure,omitempty"`
+	Unsure []uint64 `protobuf:"varint,4,rep,packed,name=unsure,proto3" json:"unsure,omitempty"`
+	// owners names the files of as many of those as fit. An object that was never written has none, and its repair needs one.
+	Owners        []*Object `protobuf:"bytes,5,rep,name=owners,proto3" json:"owners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -15659,6 +15661,13 @@ func (x *SnapshotRequest_Cut) GetTransno() uint64 {
 func (x *SnapshotRequest_Cut) GetUnsure() []uint64 {
 	if x != nil {
 		return x.Unsure
+	}
+	return nil
+}
+
+func (x *SnapshotRequest_Cut) GetOwners() []*Object {
+	if x != nil {
+		return x.Owners
 	}
 	return nil
 }
@@ -16952,19 +16961,20 @@ const file_wire_proto_rawDesc = "" +
 	"\tmtime_sec\x18\x04 \x01(\x12R\bmtimeSec\x12\x1d\n" +
 	"\n" +
 	"mtime_nsec\x18\x05 \x01(\rR\tmtimeNsec\x12\x14\n" +
-	"\x05sound\x18\x06 \x01(\bR\x05sound\"\xb3\x03\n" +
+	"\x05sound\x18\x06 \x01(\bR\x05sound\"\xe0\x03\n" +
 	"\x0fSnapshotRequest\x125\n" +
 	"\x04verb\x18\x01 \x01(\x0e2!.strake.wire.SnapshotRequest.VerbR\x04verb\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\x04R\x06serial\x124\n" +
 	"\x04cuts\x18\x03 \x03(\v2 .strake.wire.SnapshotRequest.CutR\x04cuts\x12\x1f\n" +
 	"\vkeep_others\x18\x04 \x01(\bR\n" +
 	"keepOthers\x12\x14\n" +
-	"\x05epoch\x18\x05 \x01(\rR\x05epoch\x1a\xb8\x01\n" +
+	"\x05epoch\x18\x05 \x01(\rR\x05epoch\x1a\xe5\x01\n" +
 	"\x03Cut\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\rR\x05epoch\x129\n" +
 	"\x04part\x18\x02 \x01(\x0e2%.strake.wire.SnapshotRequest.Cut.PartR\x04part\x12\x18\n" +
 	"\atransno\x18\x03 \x01(\x04R\atransno\x12\x16\n" +
-	"\x06unsure\x18\x04 \x03(\x04R\x06unsure\".\n" +
+	"\x06unsure\x18\x04 \x03(\x04R\x06unsure\x12+\n" +
+	"\x06owners\x18\x05 \x03(\v2\x13.strake.wire.ObjectR\x06owners\".\n" +
 	"\x04Part\x12\r\n" +
 	"\tCONFIRMED\x10\x00\x12\n" +
 	"\n" +
@@ -17461,11 +17471,12 @@ var file_wire_proto_depIdxs = []int32{
 	171, // 140: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
 	9,   // 141: strake.wire.Change.attr:type_name -> strake.wire.Attr
 	5,   // 142: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
-	143, // [143:143] is the sub-list for method output_type
-	143, // [143:143] is the sub-list for method input_type
-	143, // [143:143] is the sub-list for extension type_name
-	143, // [143:143] is the sub-list for extension extendee
-	0,   // [0:143] is the sub-list for field type_name
+	136, // 143: strake.wire.SnapshotRequest.Cut.owners:type_name -> strake.wire.Object
+	144, // [144:144] is the sub-list for method output_type
+	144, // [144:144] is the sub-list for method input_type
+	144, // [144:144] is the sub-list for extension type_name
+	144, // [144:144] is the sub-list for extension extendee
+	0,   // [0:144] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }

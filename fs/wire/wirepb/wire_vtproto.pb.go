@@ -11957,6 +11957,18 @@ func (m *SnapshotRequest_Cut) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Owners) > 0 {
+		for iNdEx := len(m.Owners) - 1; iNdEx >= 0; iNdEx-- {
+			size, err := m.Owners[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i--
+			dAtA[i] = 0x2a
+		}
+	}
 	if len(m.Unsure) > 0 {
 		var pksize2 int
 		for _, num := range m.Unsure {
@@ -17354,8 +17366,13 @@ var vtprotoPool_SnapshotRequest_Cut = sync.Pool{
 func (m *SnapshotRequest_Cut) ResetVT() {
 	if m != nil {
 		f0 := m.Unsure[:0]
+		for _, mm := range m.Owners {
+			mm.ResetVT()
+		}
+		f1 := m.Owners[:0]
 		m.Reset()
 		m.Unsure = f0
+		m.Owners = f1
 	}
 }
 func (m *SnapshotRequest_Cut) ReturnToVTPool() {
@@ -22643,6 +22660,12 @@ func (m *SnapshotRequest_Cut) SizeVT() (n int) {
 			l += protohelpers.SizeOfVarint(uint64(e))
 		}
 		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
+	if len(m.Owners) > 0 {
+		for _, e := range m.Owners {
+			l = e.SizeVT()
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
 	}
 	n += len(m.unknownFields)
 	return n
@@ -54120,6 +54143,47 @@ func (m *SnapshotRequest_Cut) UnmarshalVT(dAtA []byte) error {
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field Unsure", wireType)
 			}
+		case 5:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Owners", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if len(m.Owners) == cap(m.Owners) {
+				m.Owners = append(m.Owners, &Object{})
+			} else {
+				m.Owners = m.Owners[:len(m.Owners)+1]
+				if m.Owners[len(m.Owners)-1] == nil {
+					m.Owners[len(m.Owners)-1] = &Object{}
+				}
+			}
+			if err := m.Owners[len(m.Owners)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

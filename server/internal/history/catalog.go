@@ -78,10 +78,19 @@ type Snapshot struct {
 	Class string `json:",omitempty"`
 	// Missed has the OSTs that were absent from the cut, each with a transno that certainly precedes it.
 	Missed map[layout.OSTIndex]uint64 `json:",omitempty"`
-	// Unsure has, for such OSTs, the IDs of the objects that may have lacked writes of their other copies.
-	Unsure map[layout.OSTIndex][]uint64 `json:",omitempty"`
+	// Unsure has, for such OSTs, the objects that may have lacked writes of their other copies.
+	Unsure map[layout.OSTIndex][]UnsureObject `json:"UnsureObjects,omitempty"`
 	// Pending says that it is cut, and neither stored nor shown yet.
 	Pending bool `json:"-"`
+}
+
+// UnsureObject is an object with the FID of its file.
+type UnsureObject struct {
+	Group  uint32 `json:",omitempty"`
+	ID     uint64
+	Seq    fid.Seq
+	OID    uint32
+	Stripe layout.StripeIndex `json:",omitempty"`
 }
 
 func (s *Snapshot) key() []byte { return AppendEpoch([]byte{keySnapshot}, s.Epoch) }

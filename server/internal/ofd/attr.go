@@ -187,6 +187,20 @@ func (s *Objects) SetOwner(e *env.Env, id fid.ObjectID, change OwnerChange) (tra
 	return s.transnos.Next(), nil // After the publish, so that the commit which covers it has the record.
 }
 
+// NoteFile gives an object that exists its file and stripe, unless it has them.
+func (s *Objects) NoteFile(e *env.Env, id fid.ObjectID, owner Owner) error {
+	ob, err := s.AcquireAny(e, id)
+	if ob == nil {
+		return err
+	}
+	defer s.Release(ob)
+	if !s.Attr(ob).Owner.File.IsZero() {
+		return nil
+	}
+	_, err = s.tables.editRecord(e, ob, func(r *record) { r.adoptFile(owner) })
+	return err
+}
+
 // Fence returns an object's layout fence, the lowest layout generation under which a client may begin to write it, and
 // the object's file. It is 0 for an object that does not exist.
 func (s *Objects) Fence(e *env.Env, id fid.ObjectID) (fence uint32, file fid.FID, err error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/server/internal/heal"
+	"github.com/strakefs/strake/server/internal/history"
 )
 
 // A cut can fall between a client's writes to two copies. So before a snapshot is shown, the healer aligns the files that
@@ -29,31 +30,33 @@ type Cut struct {
 	Missed map[layout.OSTIndex]uint64
 
 	mu     sync.Mutex
-	unsure map[layout.OSTIndex][]uint64 // guarded by mu
+	unsure map[layout.OSTIndex][]history.UnsureObject // guarded by mu
 }
 
 // noteUnsure notes the copies in sync of an unsettled file that have missed the cut. They may lack a write of the others.
-func (c *Cut) noteUnsure(l *layout.Layout) {
+func (c *Cut) noteUnsure(file *heal.File) {
 	if len(c.Missed) == 0 {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.unsure == nil {
-		c.unsure = map[layout.OSTIndex][]uint64{}
+		c.unsure = map[layout.OSTIndex][]history.UnsureObject{}
 	}
-	for s := range stripesOf(l) {
+	for s := range stripesOf(&file.Layout) {
 		copies := s.filter(inSync)
 		for _, o := range copies {
 			if c.missed(o) && len(copies) > 1 {
-				c.unsure[o.OST] = append(c.unsure[o.OST], o.Object.ID)
+				c.unsure[o.OST] = append(c.unsure[o.OST], history.UnsureObject{
+					Group: o.Object.Group, ID: o.Object.ID, Seq: file.FID.Seq, OID: file.FID.OID, Stripe: o.Index,
+				})
 			}
 		}
 	}
 }
 
-// Unsure returns the IDs of the objects that Align could not reach, by OST. They must not serve the snapshot until they are repaired.
-func (c *Cut) Unsure() map[layout.OSTIndex][]uint64 {
+// Unsure returns the objects that Align could not reach, by OST. They must not serve the snapshot until they are repaired.
+func (c *Cut) Unsure() map[layout.OSTIndex][]history.UnsureObject {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return maps.Clone(c.unsure)
@@ -97,7 +100,7 @@ func (h *Healer) Unaligned(ctx context.Context, cut *Cut, written []fid.FID) (fi
 		if hadWriter || file.Restored || (situation{view: v, file: file}).doubted() {
 			files = append(files, f)
 		} else {
-			cut.noteUnsure(&file.Layout) // An absent OST may have lost writes that it had not committed.
+			cut.noteUnsure(file) // An absent OST may have lost writes that it had not committed.
 		}
 	})
 	return files, err
@@ -163,7 +166,7 @@ func (w work) align(ctx context.Context) error {
 	if !thorough && (situation{view: w.view.Load(), file: now}.doubted() || now.Nlink == 0) {
 		return errChanged
 	}
-	cut.noteUnsure(&now.Layout)
+	cut.noteUnsure(now)
 	return nil
 }
 

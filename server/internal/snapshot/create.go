@@ -309,7 +309,7 @@ func (a *attempt) tellAll(ctx context.Context, wait time.Duration, request func(
 }
 
 // show stores the snapshot, with all changes of the MDT before it, and lets clients see it.
-func (a *attempt) show(unsure map[layout.OSTIndex][]uint64) error {
+func (a *attempt) show(unsure map[layout.OSTIndex][]history.UnsureObject) error {
 	m := a.m
 	s := a.snapshot
 	s.Pending, s.Unsure = false, unsure

@@ -30,6 +30,8 @@ const (
 	listWait   = 2 * time.Second
 	// unsureMax is how many IDs of objects fit a request.
 	unsureMax = wire.BodyMax / 12
+	// idsPerOwner is how many IDs take as much room as the name of one object's file.
+	idsPerOwner = 4
 	// downEvery is how often a request looks whether its OST has gone down.
 	downEvery = 200 * time.Millisecond
 )
@@ -129,7 +131,7 @@ func (s *osts) request(o order, ost layout.OSTIndex) *wirepb.SnapshotRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	q := &wirepb.SnapshotRequest{Serial: o.serial, KeepOthers: o.keepOthers}
-	room := unsureMax
+	room, unsure := unsureMax, map[*wirepb.SnapshotRequest_Cut][]history.UnsureObject{}
 	for _, snapshot := range o.list.All {
 		c := &wirepb.SnapshotRequest_Cut{Epoch: uint32(snapshot.Epoch)}
 		switch transno, missed := snapshot.Missed[ost]; {
@@ -139,12 +141,22 @@ func (s *osts) request(o order, ost layout.OSTIndex) *wirepb.SnapshotRequest {
 		case missed && len(snapshot.Unsure[ost]) > room: // With the transno 0 all objects are void, and are repaired.
 			c.Part = wirepb.SnapshotRequest_Cut_MISSED
 		case missed:
-			c.Part, c.Transno, c.Unsure = wirepb.SnapshotRequest_Cut_MISSED, transno, snapshot.Unsure[ost]
+			c.Part, c.Transno = wirepb.SnapshotRequest_Cut_MISSED, transno
+			for _, o := range snapshot.Unsure[ost] {
+				c.Unsure = append(c.Unsure, o.ID)
+			}
+			unsure[c] = snapshot.Unsure[ost]
 			room -= len(c.Unsure)
 		default:
 			c.Part = wirepb.SnapshotRequest_Cut_EARLIER
 		}
 		q.Cuts = append(q.Cuts, c)
+	}
+	for c, objects := range unsure {
+		for _, o := range objects[:min(len(objects), room/idsPerOwner)] {
+			c.Owners = append(c.Owners, &wirepb.Object{Group: o.Group, Id: o.ID, OwnerSeq: uint64(o.Seq), OwnerOid: o.OID, Stripe: uint32(o.Stripe)})
+			room -= idsPerOwner
+		}
 	}
 	return q
 }

@@ -127,8 +127,12 @@ func (st *state) isSound(id fid.ObjectID, c *Cut, h *header) bool {
 	if c.Part == lost {
 		return vouchedAfter(c.Transno)
 	}
+	return h.trust == trustVouched || h.trust == trustOwn && h.transno <= c.Transno && !c.doubts(id)
+}
+
+func (c *Cut) doubts(id fid.ObjectID) bool {
 	_, unsure := slices.BinarySearch(c.Unsure, id.ID)
-	return h.trust == trustVouched || h.trust == trustOwn && h.transno <= c.Transno && !unsure
+	return unsure
 }
 
 func (s *Store) replaceLocked(next *state) { close(s.state.Swap(next).replaced) }

@@ -66,12 +66,13 @@ func (s *Store) verifyRecord(e *env.Env, key []byte) (int64, error) {
 	return p.verifySegment(decodeSegment(key, nil).index, epoch)
 }
 
-// checkVersions reports the object if a version is void. A version of an object that had never been written is left out:
-// its file is most likely younger than the snapshot.
+// checkVersions reports the object if a version is void. A version of an object that had never been written is left out,
+// since its file is most likely younger than the snapshot, unless the MDT has named the object and its file.
 func (p *past) checkVersions() error {
 	for i := range p.state.cuts {
 		c := &p.state.cuts[i]
-		if h := p.headerAt(c.Epoch); !p.isSound(c) && (h.size > 0 || h.transno > 0) {
+		named := c.doubts(p.id) && !p.live.Owner.File.IsZero()
+		if h := p.headerAt(c.Epoch); !p.isSound(c) && (h.size > 0 || h.transno > 0 || named) {
 			return p.report(0, detailVoid)
 		}
 	}
