@@ -39,6 +39,8 @@ type following struct {
 	expiring atomic.Int32
 	// extending says that the change under way is that of extendAhead. It changes with mu held.
 	extending atomic.Bool
+	// thawRefused is when the MDT last refused a thaw.
+	thawRefused atomic.Pointer[time.Time]
 
 	mu sync.Mutex
 	// sure says that the view is the layout as the MDT has it, and that Expire comes before that changes. guarded by mu

@@ -19,7 +19,7 @@ import (
 
 // useForRead is use for a read into the kernel's pages of held. mappable says that those may be stored into.
 func (f *File) useForRead(ctx context.Context, held extent.Extent, mappable bool) (*view, error) {
-	if mappable {
+	if mappable && !f.staysSealed(held) {
 		v, err := f.use(ctx, held, held)
 		if err == nil || ctx.Err() != nil {
 			return v, err

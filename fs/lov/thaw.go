@@ -2,9 +2,11 @@ package lov
 
 import (
 	"context"
+	"time"
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
 )
 
 // Codes is the MDT as a file with an erasure code needs it.
@@ -45,8 +47,22 @@ func (f *File) awaitThaw(held extent.Extent, thaw func() error) error {
 		f.set.kernel.Hold(f.fid, held)
 		defer f.set.kernel.Free(f.fid, held)
 	}
-	defer f.Doubt()
-	return thaw()
+	err := thaw()
+	if kind := status.Of(err); kind != status.NoSpace && kind != status.Quota && kind != status.IO {
+		f.Doubt() // Even an interrupted request may have changed the layout.
+		return err
+	}
+	f.follow.thawRefused.Store(new(time.Now()))
+	return err
+}
+
+// thawRefusalLasts is how long reads ask for no thaw after one has failed. Each attempt may change the layout, so that other reads begin again.
+const thawRefusalLasts = 5 * time.Second
+
+// staysSealed reports whether a read of e should do without a thaw.
+func (f *File) staysSealed(e extent.Extent) bool {
+	at := f.follow.thawRefused.Load()
+	return at != nil && time.Since(*at) < thawRefusalLasts && f.view.Load().sealed(e)
 }
 
 // useUnsealed is use for a call that changes more than it needs objects for.

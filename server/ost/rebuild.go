@@ -56,7 +56,7 @@ func (r *Repairer) List(d Damage) (done string, err error) {
 		kind = scrub.KindSnapshot
 	}
 	r.ledger.Report(scrub.Entry{Key: scrub.Key{Kind: kind, File: d.Owner, Object: d.ID}, Offset: d.Offset, Detail: d.Detail})
-	return "listed for 'lfs find --damaged'; the bytes give EIO until they are overwritten", nil
+	return "listed for 'lfs find --damaged'; without another copy or parity, the bytes give EIO until they are overwritten", nil
 }
 
 // Remake makes the file of an object that has none, and says what it did. The bytes that the object had stay lost. x.Size counts only if the

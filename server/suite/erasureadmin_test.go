@@ -110,3 +110,26 @@ func TestMaintenanceCountsShards(t *testing.T) {
 		}
 	}
 }
+
+// TestCheckHasALostShardReconstructed, although nobody reads the file.
+func TestCheckHasALostShardReconstructed(t *testing.T) {
+	c := newCodedCluster(t, clusterOptions{servers: 3})
+	dir := c.directory("d", codedTemplate(twoPlusOne))
+	contents, lost := map[string][]byte{}, map[string]layout.Stripe{}
+	for shard, name := range map[int]string{0: dir + "/stripe", 2: dir + "/parity"} {
+		contents[name] = c.write(name, 1<<20)
+		c.code(name)
+		lost[name] = c.shards(name)[shard]
+	}
+	c.await("settling", func() bool { return c.status().UnsettledFiles == 0 })
+	must(t, c.stop())
+	for _, object := range lost {
+		must(t, os.Remove(c.fileOf(object)))
+	}
+	c.repairStopped(t)
+	must(t, c.startAll())
+	for name, object := range lost {
+		c.awaitWhole(name, object)
+		c.want(name, contents[name])
+	}
+}

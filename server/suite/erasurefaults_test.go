@@ -1,9 +1,11 @@
 package suite
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -142,10 +144,40 @@ func TestAThawCountsAgainstQuota(t *testing.T) {
 		t.Errorf("a truncate beyond the quota gives %v", err)
 	}
 	c.want(dir+"/f", data)
+	within(t, time.Minute, "a cached read with O_RDWR, which asks for a thaw", func() error {
+		f, err := os.OpenFile(c.at[0]+dir+"/f", os.O_RDWR, 0)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		got, err := io.ReadAll(bufio.NewReaderSize(f, len(data)))
+		return errors.Join(err, differ(got, data, 0))
+	})
+	within(t, time.Minute, "a store into a mapping", func() error {
+		if err := storeInto(c.at[0] + dir + "/f"); err == nil {
+			return errors.New("it has succeeded")
+		}
+		return nil
+	})
+	c.want(dir+"/f", data)
 	c.wantStates(dir+"/f", "c")
 	c.lfs(t, "setquota", "-p", "7", "-B", "90M", c.at[0])
 	c.await("a thaw within the quota", func() bool { return c.overwrite(0, dir+"/f", data, 0) == nil })
 	c.want(dir+"/f", data)
+}
+
+// storeInto changes the first page of a file through a mapping.
+func storeInto(path string) error {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	page, err := unix.Mmap(int(f.Fd()), 0, os.Getpagesize(), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	if err != nil {
+		return err
+	}
+	return errors.Join(faultless(func() { copy(page, "stored") }), unix.Msync(page, unix.MS_SYNC), unix.Munmap(page))
 }
 
 // TestCodedFilesAndAnOldClient: it reads them, never writes them, and keeps the files that it could write mirrored.

@@ -91,6 +91,18 @@ func (x situation) plan() (p plan) {
 	return p
 }
 
+// uncheckedOST returns an OST that keeps the doubt about a settled file alive. Its object may be the missing one, and no OST reports that.
+func (x situation) uncheckedOST() (layout.OSTIndex, bool) {
+	for s := range stripesAndShardsOf(&x.file.Layout) {
+		for _, c := range s.filter(inSync) {
+			if o := x.osts[c.OST]; o.expected || s.component.Coded() && !o.ready && !o.overdue {
+				return c.OST, true
+			}
+		}
+	}
+	return 0, false
+}
+
 // lastUpset is when an OST with a copy in sync last started or evicted a writer.
 func (x situation) lastUpset() (at time.Time) {
 	for c := range writableObjects(&x.file.Layout) {

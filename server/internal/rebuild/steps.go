@@ -209,6 +209,9 @@ func (w work) compare(ctx context.Context) error {
 		if err := w.repair(ctx); err != nil && !errors.Is(err, errDamaged) {
 			return err
 		}
+		if ost, found := w.x.uncheckedOST(); found {
+			return fmt.Errorf("its object on %s is yet to be checked: that OST is down", w.link(ost).Name())
+		}
 		_, err := w.o.Files.Compared(ctx, file)
 		return err
 	}
