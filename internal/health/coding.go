@@ -85,7 +85,8 @@ func someNames(names []string, files uint64) (text string) {
 	if len(names) == 0 {
 		return ""
 	}
-	if text = ": " + phrase.Printable(strings.Join(names, ", ")); uint64(len(names)) < files {
+	text = ": " + phrase.Printable(strings.Join(names, ", "))
+	if uint64(len(names)) < files {
 		text += " and others"
 	}
 	return text

@@ -83,7 +83,8 @@ func (k *coder) serveThaw(ctx context.Context, f fid.FID, request *wirepb.Mirror
 	var components []uint32
 	var obstacle error
 	for i := range l.Components {
-		if c := &l.Components[i]; sealed.Has(i) {
+		if sealed.Has(i) {
+			c := &l.Components[i]
 			components = append(components, c.ID)
 			obstacle = cmp.Or(obstacle, h.view.Load().whyUnreadable(c))
 		}
