@@ -101,12 +101,12 @@ func (o *coded) read(ctx context.Context, sp *span, b []byte, off uint64, paged 
 	if n == 0 {
 		return 0, nil
 	}
-	return 0, o.readData(ctx, sp, b[:n], off)
+	return 0, o.readShared(ctx, sp, b[:n], off)
 }
 
-// readData reads bytes that lie within the stripe's length.
-func (o *coded) readData(ctx context.Context, sp *span, b []byte, off uint64) error {
-	d := decoding{set: o.set}
+// readData reads bytes that lie within the stripe's length. If it decodes them in one piece, it also fills other, which may be nil.
+func (o *coded) readData(ctx context.Context, sp *span, b []byte, off uint64, other *sibling) error {
+	d := decoding{set: o.set, sibling: other}
 	defer d.release()
 	for {
 		if !d.failed.has(o.shard) {
@@ -126,10 +126,10 @@ func (o *coded) readData(ctx context.Context, sp *span, b []byte, off uint64) er
 		case errors.Is(err, errOtherShards):
 		case errors.Is(err, errTooFewShards) && half > 0: // The shards may be damaged in different blocks.
 			d.release()
-			if err := o.readData(ctx, sp, b[:half], off); err != nil {
+			if err := o.readData(ctx, sp, b[:half], off, nil); err != nil {
 				return err
 			}
-			return o.readData(ctx, sp, b[half:], off+uint64(half))
+			return o.readData(ctx, sp, b[half:], off+uint64(half), nil)
 		default:
 			return err
 		}

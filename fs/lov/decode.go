@@ -117,6 +117,7 @@ type decoding struct {
 	// failed shards have given an error. read has the bytes of those in have.
 	failed, have shardSet
 	read         []shardRead
+	sibling      *sibling
 }
 
 // shardRead is the same range of another shard.
@@ -242,5 +243,14 @@ func (d *decoding) apply(o *coded, b []byte) error {
 		return f.fail(err)
 	}
 	recipe.Apply(b, sources)
+	other := d.sibling
+	if other == nil || d.have.has(other.shard) {
+		return nil
+	}
+	if recipe, err = erasure.NewRecipe(o.set.Code, shards, other.shard); err != nil {
+		return f.fail(err)
+	}
+	other.buffer = d.newRead(other.shard, other.n).buffer
+	recipe.Apply(*other.buffer, sources)
 	return nil
 }

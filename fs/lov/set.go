@@ -44,6 +44,7 @@ type Set struct {
 	copyPins sync.Pool     // of *copyPins
 	// shardBuffers has a *[]byte for each shard that is read to be decoded.
 	shardBuffers sync.Pool
+	siblings     siblings
 	copies       Copies // nil: no file is mirrored
 	codes        Codes  // nil: no file has an erasure code
 	spread       uint16 // random, so that clients begin their reads on different copies

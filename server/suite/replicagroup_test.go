@@ -208,12 +208,25 @@ func (g *replicaGroup) leader(without ...*replicaHost) *replicaHost {
 func (g *replicaGroup) whole() (leader *replicaHost) {
 	g.t.Helper()
 	unfit := func(r membership.Replica) bool { return !r.Voter || r.Role == membership.Down || r.Rebuild != "" }
+	isWhole := func(s membership.Status) bool {
+		return g.leaderIn(s) != nil && len(s.Replicas) == len(g.members) && !slices.ContainsFunc(s.Replicas, unfit)
+	}
 	for _, h := range slices.Backward(g.members) {
-		leader = g.leaderIn(g.await(h, "a whole group", func(s membership.Status) bool {
-			return g.leaderIn(s) != nil && len(s.Replicas) == len(g.members) && !slices.ContainsFunc(s.Replicas, unfit)
-		}))
+		var s membership.Status
+		for !isWhole(s) { // The copy for a new replica yields to the load, so the limit is on a wait without progress.
+			copied := copiedBytes(s)
+			s = g.await(h, "a whole group", func(s membership.Status) bool { return isWhole(s) || copiedBytes(s) > copied })
+		}
+		leader = g.leaderIn(s)
 	}
 	return leader
+}
+
+func copiedBytes(s membership.Status) (sum int64) {
+	for _, r := range s.Replicas {
+		sum += int64(r.CopiedBytes)
+	}
+	return sum
 }
 
 // lead makes h the leader.

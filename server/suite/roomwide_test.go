@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 )
 
 // TestTortureOnSevenHosts has five replicas, three mirrors and the code 4+2. Every other fault destroys two hosts at once.
@@ -14,7 +13,6 @@ func TestTortureOnSevenHosts(t *testing.T) {
 		t.Skip("it starts seven hosts: make soak")
 	}
 	r := newMachineRoom(t, wideRoom, seed(t))
-	r.limit = 5 * time.Minute // The copy for a new replica yields to the load.
 	next, round := r.shuffledKinds(func(faultKind) bool { return true }), 0
 	r.torture(envCount(t, "STRAKE_SUITE_FAULTS", 40), func(before []roomFinding) {
 		if round++; round%2 == 0 {
