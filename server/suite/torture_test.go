@@ -51,7 +51,7 @@ func (r *torture) prepare(s uint64) {
 func (r *torture) fail(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.errs = append(r.errs, err)
+	r.errs = append(r.errs, fmt.Errorf("at %s: %w", time.Now().Format("15:04:05.000"), err))
 	r.failed.Store(true)
 }
 

@@ -136,6 +136,8 @@ export interface Coding {
   default?: string
   default_domains?: number
   default_mirrors?: number
+  held?: string[]
+  held_files?: number
   hurried?: boolean
   mismatch_files?: number
   mismatches?: string[]
