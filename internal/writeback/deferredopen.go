@@ -41,8 +41,7 @@ type deferredOpen struct {
 	// handle or err is what the release of the inode has made of it. guarded by c.mu
 	handle *client.Handle
 	err    error
-	// ordinary is set by makeOrdinary after the release has ended: until then the cache answers for the inode, and nobody may use the handle.
-	// It stays nil after a release by a recall, until a call needs the handle.
+	// ordinary is set when the release ends: until then the cache answers for the inode, and nobody may use the handle.
 	ordinary atomic.Pointer[client.Handle]
 }
 
@@ -181,7 +180,6 @@ func (f *deferredOpen) makeOrdinary(ctx context.Context) (*client.Handle, error)
 	if f.err != nil {
 		return nil, f.err
 	}
-	f.ordinary.Store(f.handle)
 	return f.handle, nil
 }
 

@@ -50,10 +50,16 @@ func (c *Cache) handOverLocked(n *inode) {
 	c.takeBackLocked(n)
 	c.o.Client.Outdate(n.attr.FID)
 	n.state = opening
+	opens := slices.Clone(n.files)
 	for len(n.files) > 0 {
 		n.files[0].handOverLocked()
 	}
 	c.tree.drop(n)
+	for _, f := range opens {
+		if f.err == nil {
+			f.ordinary.Store(f.handle)
+		}
+	}
 }
 
 // takeBackLocked makes the kernel forget what it was told of n. It gives the mutex up meanwhile, and leaves the marks: a second caller must not

@@ -856,6 +856,12 @@ func (c *cluster) server(t testing.TB, ost int) *node {
 // registers all of its own before the second one starts.
 func (c *cluster) owner(ost int) int { return ost * max(c.servers, 2) / c.osts }
 
+// troubleLine matches the earlier lines of a log that tails shows too, and routineLine those of them that any stop of a server causes.
+var (
+	troubleLine = regexp.MustCompile(`"level":"(WARN|ERROR)"`)
+	routineLine = regexp.MustCompile(`trying again|OST is down`)
+)
+
 // tails returns the last lines of every node's log.
 func (c *cluster) tails() string {
 	var b strings.Builder
@@ -866,7 +872,9 @@ func (c *cluster) tails() string {
 		}
 		lines := strings.Split(strings.TrimRight(string(text), "\n"), "\n")
 		fmt.Fprintf(&b, "--- %s: %s\n", n.name, strings.Join(n.args[1:], " "))
-		for _, l := range lines[max(0, len(lines)-20):] {
+		last := max(0, len(lines)-20)
+		troubles := slices.DeleteFunc(slices.Clone(lines[:last]), func(l string) bool { return !troubleLine.MatchString(l) || routineLine.MatchString(l) })
+		for _, l := range slices.Concat(troubles[max(0, len(troubles)-20):], lines[last:]) {
 			fmt.Fprintf(&b, "    %.400s\n", l)
 		}
 	}
