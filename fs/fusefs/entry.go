@@ -224,7 +224,7 @@ func (f *FS) opened(ctx context.Context, caller *fuse.InHeader, file writeback.F
 	out := fuse.OpenOut{Fh: f.numbers.add(caller, ledger.Handle{Node: f.number(file.FID()), Flags: flags})}
 	f.files.Store(out.Fh, file)
 	defer f.numbers.change(out.Fh, func(r *ledger.Handle) { r.Paged = out.OpenFlags&fuse.FOPEN_DIRECT_IO == 0 })
-	h := file.Ordinary()
+	h := file.OpenedWith()
 	if h == nil { // Without FOPEN_KEEP_CACHE the kernel drops the file's pages, which no lock has covered.
 		out.OpenFlags = pick[uint32](file.Direct(), fuse.FOPEN_DIRECT_IO, 0)
 		return out
@@ -284,7 +284,7 @@ func (f *FS) create(cancel <-chan struct{}, in *fuse.CreateIn, name string, what
 		return f.pathCode("create", &in.InHeader, err)
 	}
 	out.OpenOut = f.opened(ctx, &in.InHeader, file, in.Flags)
-	if h := file.Ordinary(); h != nil && !h.Sole() {
+	if h := file.OpenedWith(); h != nil && !h.Sole() {
 		f.cache.Attrs.SyncSize(ctx, &a)
 	}
 	f.putEntry(&a, &in.InHeader, name, &out.EntryOut)
@@ -311,7 +311,7 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 		return f.code("open", in.NodeId, err)
 	}
 	*out = f.opened(ctx, &in.InHeader, file, in.Flags)
-	if h := file.Ordinary(); h != nil {
+	if h := file.OpenedWith(); h != nil {
 		f.cache.Attrs.SyncSizeForWriter(ctx, cachedFile{h}, in)
 	}
 	return fuse.OK

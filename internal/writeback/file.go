@@ -64,6 +64,9 @@ func (f File) Ordinary() *client.Handle {
 	return f.handle
 }
 
+// OpenedWith returns the handle of a file that was ordinary from the start, and else nil. Unlike Ordinary, no release changes that.
+func (f File) OpenedWith() *client.Handle { return f.handle }
+
 // Handle makes the file ordinary and returns its handle, which Close releases.
 func (f File) Handle(ctx context.Context) (*client.Handle, error) {
 	if h := f.Ordinary(); h != nil {
