@@ -235,6 +235,22 @@ func TestSnapshotsOfCodedFiles(t *testing.T) {
 	c.want(name, last)
 }
 
+// TestCodingFollowsTheEndOfASnapshot: the snapshot that keeps a file mirrored is destroyed while the healer is still at work on the file.
+func TestCodingFollowsTheEndOfASnapshot(t *testing.T) {
+	c := newCodedCluster(t, clusterOptions{servers: 3})
+	c.set(t, "mds", "lod.*.ec_delay=0")
+	name := c.directory("d", codedTemplate(twoPlusOne, 1<<20)) + "/f"
+	old := c.write(name, 1<<19)
+	c.awaitStates(name, "c-")
+	c.makeSnapshot(t, "old")
+	// The healer keeps the file's job for some seconds after a thaw.
+	shell(t, c.at[0], "printf changed | dd of=."+name+" conv=notrunc,fsync status=none")
+	c.await("the finding", func() bool { return c.status().Coding.HeldFiles == 1 })
+	c.mustLctl(t, []string{"mds"}, "snapshot_destroy", "-n", "old")
+	c.awaitStates(name, "c-")
+	c.want(name, slices.Concat([]byte("changed"), old[7:]))
+}
+
 // TestFsxOnCodedFiles runs fsx with mappings on two mounts, and has the file coded again and again.
 func TestFsxOnCodedFiles(t *testing.T) {
 	c := newCodedCluster(t, clusterOptions{servers: 3})

@@ -78,13 +78,29 @@ type coldQueue struct {
 // walkConditions is what a walk over the cold queue depends on.
 type walkConditions struct {
 	view      *view
-	snapshots int
-	oldest    fid.Epoch
+	snapshots snapshotSet
 	paused    bool
+}
+
+// snapshotSet tells which snapshots exist. Epochs never repeat, so two sets are the same if their sizes and their newest epochs are.
+type snapshotSet struct {
+	count  int
+	newest fid.Epoch
+}
+
+func (k *coder) snapshots() snapshotSet {
+	epochs := k.h.o.Epochs()
+	if len(epochs) == 0 {
+		return snapshotSet{}
+	}
+	return snapshotSet{count: len(epochs), newest: epochs[len(epochs)-1]}
 }
 
 func (k *coder) codingLocked(j *job) coding {
 	h := k.h
+	if now := k.snapshots(); now != j.snapshots { // The snapshot that has held a component back may be gone.
+		j.snapshots, j.heldBack = now, nil
+	}
 	return coding{
 		automatic: !k.cold.paused.Load(), coldBefore: h.o.Files.Now() - k.cold.delaySec.Load(),
 		requested: j.codeUntil.After(time.Now()), thawed: j.thawed, heldBack: j.heldBack, thaw: j.thaw.wanted(time.Now()),
@@ -104,11 +120,7 @@ func (k *coder) walkCold() {
 		q.saved.Store(saved)
 	}
 	q.paused.Store(h.o.Files.OldWriters())
-	epochs := h.o.Epochs()
-	now := walkConditions{view: v, snapshots: len(epochs), paused: q.paused.Load()}
-	if len(epochs) > 0 {
-		now.oldest = epochs[0]
-	}
+	now := walkConditions{view: v, snapshots: k.snapshots(), paused: q.paused.Load()}
 	if now != q.conditions || time.Since(q.began) > rewalkEvery {
 		q.conditions, q.began, q.at = now, time.Now(), heal.ColdFile{}
 	}

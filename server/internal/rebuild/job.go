@@ -85,6 +85,8 @@ type job struct {
 	codeUntil time.Time
 	thawed    bool
 	heldBack  []uint32
+	// snapshots are those for which heldBack was found.
+	snapshots snapshotSet
 
 	// A job is busy, or in a lane, or among Healer.waiting. Whoever has made it busy looks at the file again if it is dirty by the end.
 	busy, dirty bool
@@ -281,6 +283,7 @@ func (h *Healer) runStep(j *job, pool lane) {
 	defer h.mu.Unlock()
 	s := j.step
 	w := work{Healer: h, x: h.situationLocked(j), failures: j.retry[s].count, advance: func(bytes uint64) { h.advance(j, bytes) }}
+	snapshots := j.snapshots
 	w.expect = func(bytes uint64) { h.coder.expectThaw(j, bytes) }
 	j.cancel, j.damaged = cancel, j.damaged && s != stepRepair
 	h.mu.Unlock()
@@ -303,6 +306,7 @@ func (h *Healer) runStep(j *job, pool lane) {
 	now := time.Now()
 	if isHeld {
 		j.heldBack, err = append(slices.Clone(j.heldBack), held.component), nil
+		j.snapshots = snapshots // A resync may have seen newer ones while the step ran.
 	}
 	if errors.Is(err, errDamaged) {
 		j.name = name
