@@ -2,6 +2,7 @@ package history
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -130,6 +131,76 @@ func TestViewsFollowAModel(t *testing.T) {
 			return false
 		}))
 	}
+}
+
+// putFile sets a file's inode and one key of its data. With nil it deletes both.
+func (m *model) putFile(f fid.FID, value []byte) {
+	e := env.New()
+	tx := m.dev.Begin(e)
+	for table, key := range map[store.Table][]byte{m.Tables.Inode: f.AppendKey(nil), m.Tables.Data: dataKey(f)} {
+		if value == nil {
+			tx.Delete(table, key)
+		} else {
+			tx.Put(table, key, value)
+		}
+	}
+	if list := m.List(); list.Retains() {
+		must(m.t, new(Recorder).Record(&m.Images, e, tx, list.Highest))
+	}
+	_, err := m.dev.Publish(tx)
+	must(m.t, err)
+}
+
+func dataKey(f fid.FID) []byte { return append(f.AppendKey(nil), 0) }
+
+// TestSnapshotsHoldOnlyTheDataOfTheirFiles: an old snapshot keeps no data of files that were made after it, and all of its own.
+func TestSnapshotsHoldOnlyTheDataOfTheirFiles(t *testing.T) {
+	seed := rand.Uint64()
+	t.Log("seed", seed)
+	m, rng := newModel(t), rand.New(rand.NewPCG(seed, 0))
+	var files []fid.FID
+	for step := range 400 {
+		value, epochs := fmt.Append(nil, step), m.List().Epochs
+		switch choice := rng.IntN(6); {
+		case choice == 0 || len(files) == 0:
+			files = append(files, fid.FID{Seq: fid.Root.Seq + 1, OID: uint32(step + 1)})
+			fallthrough
+		case choice == 1:
+			f := files[len(files)-1]
+			m.putFile(f, value)
+			m.live[string(dataKey(f))] = string(value)
+		case choice == 2:
+			m.putFile(files[0], nil)
+			delete(m.live, string(dataKey(files[0])))
+			files = files[1:]
+		case len(epochs) < 4:
+			m.cut()
+		default:
+			m.Set(epochs[rng.IntN(len(epochs))], nil)
+			m.sweep()
+			m.verifyData()
+		}
+	}
+}
+
+// verifyData checks that each snapshot has its data, and that each image of data is some snapshot's.
+func (m *model) verifyData() {
+	read := map[[2]string]bool{}
+	for _, s := range m.List().All {
+		for key, want := range m.then[s.Epoch] {
+			got, err := m.View(s).Get(env.New(), m.Tables.Data, []byte(key))
+			if err != nil || string(got) != want {
+				m.t.Fatalf("epoch %d, key %x: %q, %v; want %q", s.Epoch, key, got, err, want)
+			}
+			read[[2]string{key, want}] = true
+		}
+	}
+	must(m.t, m.dev.Scan(env.New(), m.Images.coverOf(m.Tables.Data).Images, nil, nil, func(at, image []byte) bool {
+		if key, epoch := SplitEpoch(at); !read[[2]string{string(key), string(image[1:])}] {
+			m.t.Fatalf("none of the snapshots %v reads the image of %x from epoch %d", m.List().Epochs, key, epoch)
+		}
+		return true
+	}))
 }
 
 // TestRepairedDamageStaysALoss: once a repair has forgotten damage, a missing image must not show the live value.

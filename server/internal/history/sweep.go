@@ -22,6 +22,15 @@ type Sweep struct {
 	from  []byte
 }
 
+// sweptImage is an image that a sweep has read.
+type sweptImage struct {
+	// at is its key in the table of images.
+	at   []byte
+	size int64
+	// before is the epoch of the previous image of the same live key, or 0.
+	before fid.Epoch
+}
+
 // Step adds the next removals to tx, and reports whether the pass is complete with them.
 func (s *Sweep) Step(tx *store.Tx, e *env.Env) (done bool, err error) {
 	h := s.Images
@@ -29,29 +38,28 @@ func (s *Sweep) Step(tx *store.Tx, e *env.Env) (done bool, err error) {
 		return true, h.Book.DropBefore(tx, s.Epochs.Oldest(s.Highest))
 	}
 	c := &h.Covers[s.cover]
-	var last, next []byte
-	var before fid.Epoch // of the previous image of the key last
-	freed, read := Usage{}, 0
-	err = store.ScanReadable(h.Book.KV, e, store.Range{Table: c.Images, From: s.from}, func(at, image []byte) bool {
-		key, epoch := SplitEpoch(at)
-		if !bytes.Equal(key, last) {
-			if read >= sweepRecords {
-				next = bytes.Clone(key)
-				return false
+	images, next, err := s.readPage(e, c)
+	// A record of homes outlives its inode, and is looked up in snapshots that do not have that inode.
+	needsOwner := s.cover > 0 && c.Name != homesName
+	freed, births := Usage{}, map[string]fid.Epoch{}
+	for _, image := range images {
+		key, epoch := SplitEpoch(image.at)
+		if image.before == 0 && needsOwner && len(key) >= fid.KeySize {
+			owner := key[:fid.KeySize]
+			if _, known := births[string(owner)]; !known {
+				births[string(owner)] = h.birthOf(e, owner)
 			}
-			last, before = append(last[:0], key...), 0
+			image.before = births[string(owner)]
 		}
-		read++
-		if epoch <= s.Highest && len(s.Epochs.Within(before, epoch)) == 0 {
-			tx.Delete(c.Images, e.Copy(at))
-			freed[epoch] += imageBytes(at, image)
-			if s.cover == 0 {
-				tx.Delete(h.Changes, changeKey(e, key, epoch))
-			}
+		if epoch > s.Highest || len(s.Epochs.Within(image.before, epoch)) > 0 {
+			continue
 		}
-		before = epoch
-		return true
-	}, func(*store.Damage) bool { return true })
+		tx.Delete(c.Images, image.at)
+		freed[epoch] += image.size
+		if s.cover == 0 {
+			tx.Delete(h.Changes, changeKey(e, key, epoch))
+		}
+	}
 	for epoch, size := range freed {
 		h.Book.AddUsage(tx, e, epoch, -size)
 	}
@@ -60,4 +68,39 @@ func (s *Sweep) Step(tx *store.Tx, e *env.Env) (done bool, err error) {
 		s.cover++
 	}
 	return false, err
+}
+
+// readPage reads all images of the next live keys. next is the key that follows them, or nil.
+func (s *Sweep) readPage(e *env.Env, c *Cover) (images []sweptImage, next []byte, err error) {
+	var last []byte
+	var before fid.Epoch
+	err = store.ScanReadable(s.Images.Book.KV, e, store.Range{Table: c.Images, From: s.from}, func(at, image []byte) bool {
+		key, epoch := SplitEpoch(at)
+		if !bytes.Equal(key, last) {
+			if len(images) >= sweepRecords {
+				next = bytes.Clone(key)
+				return false
+			}
+			last, before = append(last[:0], key...), 0
+		}
+		images = append(images, sweptImage{at: e.Copy(at), size: imageBytes(at, image), before: before})
+		before = epoch
+		return true
+	}, func(*store.Damage) bool { return true })
+	return images, next, err
+}
+
+// birthOf returns the epoch in which an inode was made, or 0 if its images do not tell. The snapshots up to that epoch do not have the inode,
+// so they read none of its keys. Those keys cannot show that themselves, because they get no image while the inode is new.
+func (h *Images) birthOf(e *env.Env, inode []byte) (born fid.Epoch) {
+	err := h.Book.KV.Scan(e, h.Covers[0].Images, inode, imageKey(e, inode, fid.MaxEpoch+1), func(at, image []byte) bool {
+		if len(image) == 1 && image[0] == imageAbsent {
+			_, born = SplitEpoch(at)
+		}
+		return false
+	})
+	if err != nil {
+		return 0
+	}
+	return born
 }
