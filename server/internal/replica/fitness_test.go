@@ -272,6 +272,25 @@ func TestReplicaIsNotRebuiltOnTheDiskBelow(t *testing.T) {
 	})
 }
 
+// TestEntriesThatTheTablesHaveAreNoLag: tables that were just opened pass over old entries, and are not behind meanwhile.
+func TestEntriesThatTheTablesHaveAreNoLag(t *testing.T) {
+	withThree(t, func(t *testing.T, s *sim) {
+		for i := range 10 {
+			s.commit(mixed(i)...)
+		}
+		s.settle()
+		leader, _ := s.leader()
+		follower := s.hosts[(slices.Index(s.hosts, leader)+1)%3].g
+		opened, n := &tables{o: follower.tables.o, dev: follower.tables.device()}, follower.node.Load()
+		interrupted, cancel := context.WithCancel(t.Context())
+		cancel()
+		opened.catchUp(interrupted, n, n.view().state)
+		if applied := opened.applied.Load(); applied != 0 {
+			t.Errorf("tables that have all %d entries report %d", n.view().Index, applied)
+		}
+	})
+}
+
 func TestWrongClockIsOutvoted(t *testing.T) {
 	const days = 8 * 24 * time.Hour
 	for finding, skew := range map[string]time.Duration{"192h0m0s ahead": days, "192h0m0s behind": -days} {

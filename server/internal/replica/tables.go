@@ -264,7 +264,9 @@ func (t *tables) catchUp(ctx context.Context, n *node, to state) bool {
 		return false
 	}
 	err := n.eachChange(max(t.applied.Load(), n.covered(dev.Last())), to.Index, func(index uint64, changes boltdev.Entry) error {
-		t.applied.Store(index - 1)
+		if changes.Last() > dev.Last() { // An entry that the tables have says nothing of their place, and would show as lag.
+			t.applied.Store(index - 1)
+		}
 		return errors.Join(ctx.Err(), dev.Apply(ctx, changes))
 	})
 	if err == nil && dev.Last() < to.Transno {
