@@ -105,7 +105,8 @@ func (r *machineRoom) torture(rounds int, inflict func(before []roomFinding)) {
 	t := r.t
 	// A page fault of the load that waits for the cluster holds a processor, and would stop this whole process at the next collection.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(16))
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	collecting := debug.SetGCPercent(-1)
+	defer debug.SetGCPercent(collecting)
 	stopLoad, stopSnapshots := r.load.startAll(), r.snapshots.start()
 	stop := func() {
 		stopSnapshots()
@@ -135,6 +136,7 @@ func (r *machineRoom) torture(rounds int, inflict func(before []roomFinding)) {
 		r.snapshots.verify(r.at[n%2], fmt.Sprint("after round ", n))
 	}
 	stop()
+	debug.SetGCPercent(collecting) // After a long run, the checks read more bytes than the host has memory.
 	ops, syncs := r.load.operations()
 	t.Logf("%d operations, of them %d fsyncs", ops, syncs)
 	if !r.load.failed.Load() {
