@@ -9,6 +9,7 @@
 //   - loss: a range of keys that may have lost records, which a repair has since made readable again.
 //
 // The snapshot s has, for each key, the first image with an epoch of at least s, or else the live value.
+// That holds for every inode, and for the entries, extended attributes and data of the inodes that s has.
 //
 // # Invariants
 //
@@ -16,6 +17,9 @@
 //
 // Readers and writers read the live value first, and then look for the image. So a missing image proves that the value
 // was the old one, although changes of one key may run in parallel.
+//
+// A reader of a snapshot reads an inode before its entries, extended attributes or data. If the snapshot does not have the inode,
+// those keys may show later values, because no images are kept for them.
 //
 // The table of changes has one key for each image of the first covered table, ordered by epoch.
 //

@@ -203,6 +203,73 @@ func (m *model) verifyData() {
 	}))
 }
 
+// put sets one key. With an empty value it deletes the key.
+func (m *model) put(table store.Table, key []byte, value string) {
+	e := env.New()
+	tx := m.dev.Begin(e)
+	if value == "" {
+		tx.Delete(table, key)
+	} else {
+		tx.Put(table, key, []byte(value))
+	}
+	if list := m.List(); list.Retains() {
+		must(m.t, new(Recorder).Record(&m.Images, e, tx, list.Highest))
+	}
+	_, err := m.dev.Publish(tx)
+	must(m.t, err)
+}
+
+// expect checks the value that a key has in a snapshot. An empty one stands for none.
+func (m *model) expect(epoch fid.Epoch, table store.Table, key []byte, want string) {
+	m.t.Helper()
+	got, err := m.View(&Snapshot{Epoch: epoch}).Get(env.New(), table, key)
+	if string(got) != want || errors.Is(err, store.ErrNotFound) != (want == "") {
+		m.t.Errorf("epoch %d, key %x: %q, %v; want %q", epoch, key, got, err, want)
+	}
+}
+
+func TestSweepKeepsHomesForSnapshotsWithoutTheInode(t *testing.T) {
+	m, key := newModel(t), fid.FID{Seq: fid.Root.Seq + 1, OID: 1}.AppendKey(nil)
+	m.cut()
+	m.put(m.Tables.Inode, key, "made after snapshot 1")
+	m.cut()
+	m.put(m.Tables.Homes(), key, "swapped after snapshot 2")
+	m.Set(2, nil)
+	m.sweep()
+	m.expect(1, m.Tables.Homes(), key, "")
+}
+
+func TestSweepKeepsBothLivesOfAnInode(t *testing.T) {
+	m, f := newModel(t), fid.FID{Seq: fid.Root.Seq + 1, OID: 1}
+	for _, value := range [][]byte{[]byte("first"), nil, []byte("second")} {
+		m.putFile(f, value)
+		m.cut()
+	}
+	m.putFile(f, nil)
+	m.Set(2, nil)
+	m.sweep()
+	m.expect(1, m.Tables.Data, dataKey(f), "first")
+	m.expect(3, m.Tables.Data, dataKey(f), "second")
+}
+
+// TestSweepKeepsTheEntryOfARenamedFile: the age of its directory decides which snapshots read an entry.
+func TestSweepKeepsTheEntryOfARenamedFile(t *testing.T) {
+	m, dir := newModel(t), fid.FID{Seq: fid.Root.Seq + 1, OID: 1}
+	inOld, inNew := entryKey(1), append(dir.AppendKey(nil), 'a')
+	m.cut()
+	m.put(m.Tables.Inode, dir.AppendKey(nil), "made after snapshot 1")
+	m.put(m.Tables.Dirent, inNew, "file")
+	m.cut()
+	m.put(m.Tables.Dirent, inNew, "")
+	m.put(m.Tables.Dirent, inOld, "file")
+	m.sweep()
+	m.expect(2, m.Tables.Dirent, inNew, "file")
+	m.expect(2, m.Tables.Dirent, inOld, "")
+	m.Set(2, nil)
+	m.sweep()
+	m.expect(1, m.Tables.Dirent, inOld, "")
+}
+
 // TestRepairedDamageStaysALoss: once a repair has forgotten damage, a missing image must not show the live value.
 func TestRepairedDamageStaysALoss(t *testing.T) {
 	m := newModel(t)

@@ -39,19 +39,20 @@ func (s *Sweep) Step(tx *store.Tx, e *env.Env) (done bool, err error) {
 	}
 	c := &h.Covers[s.cover]
 	images, next, err := s.readPage(e, c)
-	// A record of homes outlives its inode, and is looked up in snapshots that do not have that inode.
-	needsOwner := s.cover > 0 && c.Name != homesName
+	// Tables.Homes is read without the inode whose FID is in its key, and so also in snapshots that do not have that inode.
+	readThroughInode := s.cover > 0 && c.Name != homesName
 	freed, births := Usage{}, map[string]fid.Epoch{}
 	for _, image := range images {
 		key, epoch := SplitEpoch(image.at)
-		if image.before == 0 && needsOwner && len(key) >= fid.KeySize {
+		after := image.before // Only the snapshots in (after, epoch] read the image.
+		if after == 0 && readThroughInode && len(key) >= fid.KeySize {
 			owner := key[:fid.KeySize]
 			if _, known := births[string(owner)]; !known {
 				births[string(owner)] = h.birthOf(e, owner)
 			}
-			image.before = births[string(owner)]
+			after = births[string(owner)]
 		}
-		if epoch > s.Highest || len(s.Epochs.Within(image.before, epoch)) > 0 {
+		if epoch > s.Highest || len(s.Epochs.Within(after, epoch)) > 0 {
 			continue
 		}
 		tx.Delete(c.Images, image.at)
@@ -91,7 +92,7 @@ func (s *Sweep) readPage(e *env.Env, c *Cover) (images []sweptImage, next []byte
 }
 
 // birthOf returns the epoch in which an inode was made, or 0 if its images do not tell. The snapshots up to that epoch do not have the inode,
-// so they read none of its keys. Those keys cannot show that themselves, because they get no image while the inode is new.
+// so they read none of its entries, attributes and data. The images of those do not tell the epoch: see Recorder.ownerIsNew.
 func (h *Images) birthOf(e *env.Env, inode []byte) (born fid.Epoch) {
 	err := h.Book.KV.Scan(e, h.Covers[0].Images, inode, imageKey(e, inode, fid.MaxEpoch+1), func(at, image []byte) bool {
 		if len(image) == 1 && image[0] == imageAbsent {
