@@ -82,7 +82,7 @@ type walkConditions struct {
 	paused    bool
 }
 
-// snapshotSet tells which snapshots exist. Epochs never repeat, so two sets are the same if their sizes and their newest epochs are.
+// snapshotSet tells which snapshots exist. A new one has the highest epoch ever, so two sets are the same if their sizes and their newest epochs are.
 type snapshotSet struct {
 	count  int
 	newest fid.Epoch
@@ -96,6 +96,7 @@ func (k *coder) snapshots() snapshotSet {
 	return snapshotSet{count: len(epochs), newest: epochs[len(epochs)-1]}
 }
 
+// codingLocked returns what the plan for coding a file depends on. It forgets what snapshots have held back once they have changed.
 func (k *coder) codingLocked(j *job) coding {
 	h := k.h
 	if now := k.snapshots(); now != j.snapshots { // The snapshot that has held a component back may be gone.

@@ -306,7 +306,8 @@ func (h *Healer) runStep(j *job, pool lane) {
 	now := time.Now()
 	if isHeld {
 		j.heldBack, err = append(slices.Clone(j.heldBack), held.component), nil
-		j.snapshots = snapshots // A resync may have seen newer ones while the step ran.
+		// The verdict holds for the snapshots with which the step began. If they have changed since, codingLocked drops it.
+		j.snapshots = snapshots
 	}
 	if errors.Is(err, errDamaged) {
 		j.name = name

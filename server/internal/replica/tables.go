@@ -20,7 +20,7 @@ import (
 // tables is a replica's database. Only the Group's goroutine opens, feeds and closes it.
 type tables struct {
 	o *Options
-	// applied is the index of the last entry that the device has, and the highest number while it leads.
+	// applied is the index of the last entry that the device has, 0 while that is unknown, and the highest number while it leads.
 	applied atomic.Uint64
 	// retryAt is when the next attempt to open or to rebuild may begin, lastErr why the last rebuild failed.
 	retryAt bootTime
@@ -264,7 +264,8 @@ func (t *tables) catchUp(ctx context.Context, n *node, to state) bool {
 		return false
 	}
 	err := n.eachChange(max(t.applied.Load(), n.covered(dev.Last())), to.Index, func(index uint64, changes boltdev.Entry) error {
-		if changes.Last() > dev.Last() { // An entry that the tables have says nothing of their place, and would show as lag.
+		// Tables that were just opened skip entries that they have. The index of such an entry is too low, and would be reported as lag.
+		if changes.Last() > dev.Last() {
 			t.applied.Store(index - 1)
 		}
 		return errors.Join(ctx.Err(), dev.Apply(ctx, changes))
