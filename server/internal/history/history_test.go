@@ -57,6 +57,11 @@ func (m *model) change(rng *rand.Rand) {
 			m.live[string(key)] = string(value)
 		}
 	}
+	m.publish(e, tx)
+}
+
+// publish adds the images that the snapshots need to tx, and publishes it.
+func (m *model) publish(e *env.Env, tx *store.Tx) {
 	if list := m.List(); list.Retains() {
 		must(m.t, new(Recorder).Record(&m.Images, e, tx, list.Highest))
 	}
@@ -144,11 +149,7 @@ func (m *model) putFile(f fid.FID, value []byte) {
 			tx.Put(table, key, value)
 		}
 	}
-	if list := m.List(); list.Retains() {
-		must(m.t, new(Recorder).Record(&m.Images, e, tx, list.Highest))
-	}
-	_, err := m.dev.Publish(tx)
-	must(m.t, err)
+	m.publish(e, tx)
 }
 
 func dataKey(f fid.FID) []byte { return append(f.AppendKey(nil), 0) }
@@ -212,11 +213,7 @@ func (m *model) put(table store.Table, key []byte, value string) {
 	} else {
 		tx.Put(table, key, []byte(value))
 	}
-	if list := m.List(); list.Retains() {
-		must(m.t, new(Recorder).Record(&m.Images, e, tx, list.Highest))
-	}
-	_, err := m.dev.Publish(tx)
-	must(m.t, err)
+	m.publish(e, tx)
 }
 
 // expect checks the value that a key has in a snapshot. An empty one stands for none.
