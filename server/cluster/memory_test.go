@@ -282,7 +282,7 @@ func (m *treeMount) walk(folders []fid.FID, most func(held int64)) (files int) {
 		d.Release()
 		files -= 2 // . and ..
 		if most != nil {
-			most(m.locks.UnusedCount())
+			most(m.locks.Stats().Locks)
 		}
 	}
 	if err := m.mdc.DrainReports(bg); err != nil {
@@ -350,10 +350,11 @@ func objectsOf(b *client.Budget, mounts int64) int64 {
 	return (b.Limit()/mounts*7/8 - 576<<10) / perObject
 }
 
-// settled waits until the trim has caught up: locks within the mount's part of the budget.
+// settled waits until the trim has caught up: locks within the mount's part of the budget. A lock that has left the LRU counts too,
+// because it takes memory until the reply to its cancel.
 func (m *treeMount) settled(most int64) {
 	m.t.Helper()
-	until(m.t, "the locks are within the budget", func() bool { return m.locks.UnusedCount() <= most })
+	until(m.t, "the locks are within the budget", func() bool { return m.locks.Stats().Locks <= most })
 }
 
 // TestWalkStaysWithinItsBudget: who lists 20,000 files with their attributes, with STRAKE_SOAK 2,000,000, keeps no more of them
