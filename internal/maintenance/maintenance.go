@@ -142,7 +142,7 @@ func (w *Window) String() string {
 		w.Name, w.Until.UTC().Format(time.RFC3339), w.By)
 }
 
-// sound reports whether a replica can vote, commit and lead.
+// sound reports whether a replica can vote and commit. It can also lead, unless it is Unready.
 func sound(r *membership.Replica) bool {
 	return r.Voter && r.Role != membership.Down && r.Rebuild == "" && r.Disk != membership.DiskHung && !r.Full && r.Lag <= caughtUp
 }
@@ -154,6 +154,8 @@ func (c *Cluster) ObstaclesToStop(h Host, files Files) (obstacles []string) {
 	}
 	if obstacle := c.majorityWithout(h); obstacle != "" {
 		obstacles = append(obstacles, obstacle)
+	} else if c.leads(h) && c.Successor(h) == "" {
+		obstacles = append(obstacles, "it leads the MDT's group, and each replica that could take over is opening its tables or stopping: ask again")
 	}
 	if files.Unusable > 0 && files.Coded {
 		obstacles = append(obstacles, phrase.Count(files.Unusable, "file", "files")+" would have no usable copy, "+
@@ -203,13 +205,19 @@ func (c *Cluster) majorityWithout(h Host) string {
 		remaining, voters, phrase.Some(6, unsound))
 }
 
+// leads reports whether the leader is on the host.
+func (c *Cluster) leads(h Host) bool {
+	leader := c.Group.Leader()
+	return leader != nil && slices.Contains(h.Replicas, leader.Node)
+}
+
 // Successor is the replica that should lead in place of one on the host. It is empty if the leader is elsewhere, or no other can lead.
 func (c *Cluster) Successor(h Host) string {
-	if leader := c.Group.Leader(); leader == nil || !slices.Contains(h.Replicas, leader.Node) {
+	if !c.leads(h) {
 		return ""
 	}
 	fit := slices.DeleteFunc(slices.Clone(c.Group.Replicas), func(r membership.Replica) bool {
-		return !sound(&r) || slices.Contains(h.Replicas, r.Node)
+		return !sound(&r) || r.Unready || slices.Contains(h.Replicas, r.Node)
 	})
 	if len(fit) == 0 {
 		return ""
@@ -290,8 +298,12 @@ func (c *Cluster) ObstaclesToReturn(h Host, copies *redundancy.Status, files Fil
 		expected = c.Window.Expected
 	}
 	for i := range c.Group.Replicas {
-		if r := &c.Group.Replicas[i]; slices.Contains(h.Replicas, r.Node) && !sound(r) {
+		switch r := &c.Group.Replicas[i]; {
+		case !slices.Contains(h.Replicas, r.Node):
+		case !sound(r):
 			obstacles = append(obstacles, "the replica "+r.Node+" is down or behind, or its disk is full or hangs: see lctl replica_status")
+		case r.Unready:
+			obstacles = append(obstacles, "the replica "+r.Node+" is opening its tables, or stopping")
 		}
 	}
 	var down []string

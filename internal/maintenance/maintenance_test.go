@@ -61,6 +61,10 @@ func TestObstaclesToStop(t *testing.T) {
 		"doubts":          {func(_ *Cluster, f *Files) { f.Unverified = 1 }, "being compared"},
 		"the last OSTs":   {func(c *Cluster, _ *Files) { c.OSTs[1].Up, c.OSTs[2].Open = false, false }, "no other OST"},
 		"another window":  {func(c *Cluster, _ *Files) { c.Window = &Window{Host: Host{Name: "h2"}} }, "h2 is in maintenance"},
+		"one successor":   {func(c *Cluster, _ *Files) { c.Group.Replicas[1].Unready = true }, ""},
+		"no successor": {func(c *Cluster, _ *Files) {
+			c.Group.Replicas[1].Unready, c.Group.Replicas[2].Unready = true, true
+		}, "opening its tables"},
 		"its own window": {func(c *Cluster, _ *Files) {
 			h, _ := c.Resolve("h1.example.org")
 			c.Window = &Window{Host: h}
@@ -124,6 +128,7 @@ func TestObstaclesToReturn(t *testing.T) {
 		"a disk was dead":  {func(c *Cluster, _ *redundancy.Status) { c.OSTs[3].Up = false }, ""},
 		"an OST is down":   {func(c *Cluster, _ *redundancy.Status) { c.OSTs[0].Up = false }, "not up yet: OST1"},
 		"the replica lags": {func(c *Cluster, _ *redundancy.Status) { c.Group.Replicas[0].Lag = 9999 }, "replica mds1"},
+		"unready tables":   {func(c *Cluster, _ *redundancy.Status) { c.Group.Replicas[0].Unready = true }, "mds1 is opening"},
 		"not counted":      {func(_ *Cluster, s *redundancy.Status) { s.Counted = false }, "counting"},
 		"stale copies":     {func(_ *Cluster, s *redundancy.Status) { s.DegradedFiles, s.UnplacedFiles = 5, 2 }, "3 files lack"},
 		"no place":         {func(_ *Cluster, s *redundancy.Status) { s.DegradedFiles, s.UnplacedFiles = 2, 2 }, ""},

@@ -23,8 +23,9 @@ const (
 HOST is a host name, which stands for all servers on that machine, or a node name, which stands for one process. Run the command on the host
 of the MDS, or of any of its replicas.`
 
-	checkLong = `check exits with status 0 if HOST can be stopped now: every file stays usable, the MDT's replicas keep their majority, and no other host
-is in maintenance. Otherwise it says why not, and exits with status 1. It changes nothing, and reserves nothing: before you stop a host, use enter.`
+	checkLong = `check exits with status 0 if HOST can be stopped now: every file stays usable, the MDT's replicas keep their majority and have one
+that can lead, and no other host is in maintenance. Otherwise it says why not, and exits with status 1. It changes nothing, and reserves
+nothing: before you stop a host, use enter.`
 
 	enterLong = `enter puts HOST into maintenance if check allows it, and otherwise changes nothing. The lead moves to another replica, new files avoid
 the host, its copies are not rebuilt elsewhere, and its being down is no alert. One host at a time can be in maintenance.
