@@ -282,7 +282,7 @@ func (m *treeMount) walk(folders []fid.FID, most func(held int64)) (files int) {
 		d.Release()
 		files -= 2 // . and ..
 		if most != nil {
-			most(m.locks.Stats().Locks)
+			most(m.locks.UnusedCount())
 		}
 	}
 	if err := m.mdc.DrainReports(bg); err != nil {
