@@ -142,9 +142,10 @@ func (w *Window) String() string {
 		w.Name, w.Until.UTC().Format(time.RFC3339), w.By)
 }
 
-// sound reports whether a replica can vote and commit. It can also lead, unless it is Unready.
+// sound reports whether a replica will go on to vote and commit. It can also lead, once it has opened its tables.
 func sound(r *membership.Replica) bool {
-	return r.Voter && r.Role != membership.Down && r.Rebuild == "" && r.Disk != membership.DiskHung && !r.Full && r.Lag <= caughtUp
+	up := r.Role != membership.Down && !r.Stopping
+	return r.Voter && up && r.Rebuild == "" && r.Disk != membership.DiskHung && !r.Full && r.Lag <= caughtUp
 }
 
 // ObstaclesToStop says why a host cannot be stopped now without keeping applications waiting.
@@ -154,8 +155,8 @@ func (c *Cluster) ObstaclesToStop(h Host, files Files) (obstacles []string) {
 	}
 	if obstacle := c.majorityWithout(h); obstacle != "" {
 		obstacles = append(obstacles, obstacle)
-	} else if c.leads(h) && c.Successor(h) == "" {
-		obstacles = append(obstacles, "it leads the MDT's group, and each replica that could take over is opening its tables or stopping: ask again")
+	} else if next := c.successor(h); next != nil && next.Opening {
+		obstacles = append(obstacles, "it leads the MDT's group, and the replicas that could take over are still opening their tables, which ends by itself")
 	}
 	if files.Unusable > 0 && files.Coded {
 		obstacles = append(obstacles, phrase.Count(files.Unusable, "file", "files")+" would have no usable copy, "+
@@ -205,27 +206,33 @@ func (c *Cluster) majorityWithout(h Host) string {
 		remaining, voters, phrase.Some(6, unsound))
 }
 
-// leads reports whether the leader is on the host.
-func (c *Cluster) leads(h Host) bool {
-	leader := c.Group.Leader()
-	return leader != nil && slices.Contains(h.Replicas, leader.Node)
-}
-
 // Successor is the replica that should lead in place of one on the host. It is empty if the leader is elsewhere, or no other can lead.
 func (c *Cluster) Successor(h Host) string {
-	if !c.leads(h) {
-		return ""
+	if next := c.successor(h); next != nil {
+		return next.Node
+	}
+	return ""
+}
+
+// successor takes a replica that is opening its tables only if there is no other. A hand-over waits for it.
+func (c *Cluster) successor(h Host) *membership.Replica {
+	if leader := c.Group.Leader(); leader == nil || !slices.Contains(h.Replicas, leader.Node) {
+		return nil
 	}
 	fit := slices.DeleteFunc(slices.Clone(c.Group.Replicas), func(r membership.Replica) bool {
-		return !sound(&r) || r.Unready || slices.Contains(h.Replicas, r.Node)
+		return !sound(&r) || slices.Contains(h.Replicas, r.Node)
 	})
 	if len(fit) == 0 {
-		return ""
+		return nil
+	}
+	opening := func(r membership.Replica) bool { return r.Opening }
+	if open := slices.DeleteFunc(slices.Clone(fit), opening); len(open) > 0 {
+		fit = open
 	}
 	// An empty Disk is a sound one. The newest program leads, so that an upgrade needs fewer changes of leader.
-	return slices.MinFunc(fit, func(a, b membership.Replica) int {
+	return new(slices.MinFunc(fit, func(a, b membership.Replica) int {
 		return cmp.Or(cmp.Compare(a.Disk, b.Disk), cmp.Compare(b.Format, a.Format))
-	}).Node
+	}))
 }
 
 // Expected returns the host's OSTs that are up.
@@ -302,8 +309,8 @@ func (c *Cluster) ObstaclesToReturn(h Host, copies *redundancy.Status, files Fil
 		case !slices.Contains(h.Replicas, r.Node):
 		case !sound(r):
 			obstacles = append(obstacles, "the replica "+r.Node+" is down or behind, or its disk is full or hangs: see lctl replica_status")
-		case r.Unready:
-			obstacles = append(obstacles, "the replica "+r.Node+" is opening its tables, or stopping")
+		case r.Opening:
+			obstacles = append(obstacles, "the replica "+r.Node+" is still opening its tables, which ends by itself")
 		}
 	}
 	var down []string

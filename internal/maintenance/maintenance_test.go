@@ -61,10 +61,11 @@ func TestObstaclesToStop(t *testing.T) {
 		"doubts":          {func(_ *Cluster, f *Files) { f.Unverified = 1 }, "being compared"},
 		"the last OSTs":   {func(c *Cluster, _ *Files) { c.OSTs[1].Up, c.OSTs[2].Open = false, false }, "no other OST"},
 		"another window":  {func(c *Cluster, _ *Files) { c.Window = &Window{Host: Host{Name: "h2"}} }, "h2 is in maintenance"},
-		"one successor":   {func(c *Cluster, _ *Files) { c.Group.Replicas[1].Unready = true }, ""},
+		"another stops":   {func(c *Cluster, _ *Files) { c.Group.Replicas[1].Stopping = true }, "no majority"},
+		"one successor":   {func(c *Cluster, _ *Files) { c.Group.Replicas[1].Opening = true }, ""},
 		"no successor": {func(c *Cluster, _ *Files) {
-			c.Group.Replicas[1].Unready, c.Group.Replicas[2].Unready = true, true
-		}, "opening its tables"},
+			c.Group.Replicas[1].Opening, c.Group.Replicas[2].Opening = true, true
+		}, "opening their tables"},
 		"its own window": {func(c *Cluster, _ *Files) {
 			h, _ := c.Resolve("h1.example.org")
 			c.Window = &Window{Host: h}
@@ -86,6 +87,19 @@ func TestSuccessorHasASoundDisk(t *testing.T) {
 		if h, _ := c.Resolve(name); c.Successor(h) != want {
 			t.Errorf("%s: %q", name, c.Successor(h))
 		}
+	}
+}
+
+func TestSuccessorHasOpenTablesIfAnyHas(t *testing.T) {
+	c := threeHosts()
+	h, _ := c.Resolve("h1")
+	c.Group.Replicas[1].Opening = true
+	if got := c.Successor(h); got != "mds3" {
+		t.Errorf("beside a replica with open tables: %q", got)
+	}
+	c.Group.Replicas[2].Opening = true
+	if got := c.Successor(h); got != "mds2" {
+		t.Errorf("enter --force would move the lead to %q", got)
 	}
 }
 
@@ -128,7 +142,7 @@ func TestObstaclesToReturn(t *testing.T) {
 		"a disk was dead":  {func(c *Cluster, _ *redundancy.Status) { c.OSTs[3].Up = false }, ""},
 		"an OST is down":   {func(c *Cluster, _ *redundancy.Status) { c.OSTs[0].Up = false }, "not up yet: OST1"},
 		"the replica lags": {func(c *Cluster, _ *redundancy.Status) { c.Group.Replicas[0].Lag = 9999 }, "replica mds1"},
-		"unready tables":   {func(c *Cluster, _ *redundancy.Status) { c.Group.Replicas[0].Unready = true }, "mds1 is opening"},
+		"closed tables":    {func(c *Cluster, _ *redundancy.Status) { c.Group.Replicas[0].Opening = true }, "mds1 is still opening"},
 		"not counted":      {func(_ *Cluster, s *redundancy.Status) { s.Counted = false }, "counting"},
 		"stale copies":     {func(_ *Cluster, s *redundancy.Status) { s.DegradedFiles, s.UnplacedFiles = 5, 2 }, "3 files lack"},
 		"no place":         {func(_ *Cluster, s *redundancy.Status) { s.DegradedFiles, s.UnplacedFiles = 2, 2 }, ""},

@@ -79,11 +79,13 @@ type Replica struct {
 	Instance uint32 `json:"instance,omitempty"`
 	// KeyStage is the auth.Stage of the keys that the replica has stored, and is 0 while it is down.
 	KeyStage uint32 `json:"key_stage,omitempty"`
-	// Lag is how many committed log entries the replica has not applied. It leaves out what tables that are being opened may lack.
+	// Lag is how many committed log entries the replica has not applied. It may be too low while the replica is Opening.
 	Lag   uint64 `json:"lag"`
 	Voter bool   `json:"voter"`
-	// Unready says that the replica cannot take the lead now, whatever its Lag: its tables have yet to reach the log, or it is stopping.
-	Unready bool `json:"unready,omitempty"`
+	// Opening says that the replica is still opening its tables, as after a start or after it has led. It votes, but cannot lead yet.
+	Opening bool `json:"opening,omitempty"`
+	// Stopping says that the replica has been told to stop.
+	Stopping bool `json:"stopping,omitempty"`
 	// Rebuild says why the replica needs a copy of another's tables, and is empty if it needs none.
 	Rebuild string `json:"rebuild,omitempty"`
 	// CopiedBytes of about CopyBytes have arrived, while that copy is under way.

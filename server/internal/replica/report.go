@@ -116,7 +116,7 @@ func (n *node) replicasLocked() (all []membership.Replica) {
 			out.Disk, out.FlushMs = r.Disk, r.Flush.Milliseconds()
 			out.Instance, out.KeyStage = r.Instance, r.KeyStage
 			out.Dir, out.Hostname, out.Rejoined = r.Dir, r.Hostname, r.Rejoined
-			out.Unready = r.Unusable || r.Stopping
+			out.Opening, out.Stopping = r.Unusable && r.Rebuild == "", r.Stopping
 			if r.Applied == 0 && r.Rebuild == "" { // Tables that were just opened, as after the lead, have yet to find their place in the log.
 				out.Lag -= min(out.Lag, r.Committed)
 			}

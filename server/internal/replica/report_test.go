@@ -1,36 +1,61 @@
 package replica
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/strakefs/strake/internal/maintenance"
 	"github.com/strakefs/strake/internal/redundancy"
 )
 
-// TestMaintenanceSeesThatNoReplicaCanTakeTheLead: a former leader opens its tables anew, and shows no lag meanwhile.
-// Until they are open it has not returned, and it is no successor. Nor is a replica that stops.
-func TestMaintenanceSeesThatNoReplicaCanTakeTheLead(t *testing.T) {
+// obstacles returns what the leader has against the stop of a host, and against calling that host returned.
+func (s *sim) obstacles(h *host) (toStop, toReturn string) {
+	leader, _ := s.leader()
+	c, host := maintenance.Cluster{Group: leader.g.Status()}, maintenance.Host{Replicas: []string{h.o.Name}}
+	return strings.Join(c.ObstaclesToStop(host, maintenance.Files{}), "; "),
+		strings.Join(c.ObstaclesToReturn(host, &redundancy.Status{Counted: true}, maintenance.Files{}), "; ")
+}
+
+// TestMaintenanceWaitsForTablesToOpen: a former leader opens its tables anew, and shows no lag meanwhile.
+// Until they are open it is no successor, and has not returned.
+func TestMaintenanceWaitsForTablesToOpen(t *testing.T) {
 	withThree(t, func(t *testing.T, s *sim) {
-		former, next, stopping := s.hosts[0], s.hosts[1], s.hosts[2]
-		hostOf := func(h *host) maintenance.Host { return maintenance.Host{Name: h.o.Name, Replicas: []string{h.o.Name}} }
-		obstacles := func() (toStop, toReturn []string) {
-			c := maintenance.Cluster{Group: next.g.Status()}
-			return c.ObstaclesToStop(hostOf(next), maintenance.Files{}),
-				c.ObstaclesToReturn(hostOf(former), &redundancy.Status{Counted: true}, maintenance.Files{})
+		first, _ := s.leader()
+		others := slices.DeleteFunc(s.running(), func(h *host) bool { return h == first })
+		second, last := others[0], others[1]
+		for _, step := range [][2]*host{{first, second}, {second, last}} {
+			from, to := step[0], step[1]
+			from.g.tables.forked.Store(true) // This holds the tables back from the log, as skipping many entries does.
+			must(t, to.g.Transfer(t.Context(), to.o.Name))
+		}
+		s.await("a leader without a successor", func() bool { return last.g.node.Load().successor().ID == 0 })
+		if toStop, _ := s.obstacles(last); !strings.Contains(toStop, "opening their tables") {
+			t.Errorf("against the leader's stop: %q", toStop)
+		}
+		if _, toReturn := s.obstacles(first); !strings.Contains(toReturn, "opening its tables") {
+			t.Errorf("against a former leader's return: %q", toReturn)
 		}
 
-		former.g.tables.forked.Store(true) // This keeps the tables from reaching the log, as a long log would.
-		must(t, next.g.Transfer(t.Context(), next.o.Name))
-		stopping.g.tables.update(func() { stopping.g.tables.own.Stopping = true })
-		s.await("a leader without a successor", func() bool { return next.g.node.Load().successor().ID == 0 })
-		if toStop, toReturn := obstacles(); len(toStop) == 0 || len(toReturn) == 0 {
-			t.Errorf("obstacles to the leader's stop: %q, to the former leader's return: %q; %+v", toStop, toReturn, next.g.Status().Replicas)
-		}
+		first.g.tables.forked.Store(false)
+		s.await("the end of the obstacles", func() bool {
+			toStop, _ := s.obstacles(last)
+			_, toReturn := s.obstacles(first)
+			return toStop+toReturn == ""
+		})
+	})
+}
 
-		former.g.tables.forked.Store(false)
-		s.await("the end of all obstacles", func() bool {
-			toStop, toReturn := obstacles()
-			return len(toStop)+len(toReturn) == 0
+// TestMaintenanceCountsNoStoppingReplica: a replica that has been told to stop still reports, but will be no part of the majority.
+func TestMaintenanceCountsNoStoppingReplica(t *testing.T) {
+	withThree(t, func(t *testing.T, s *sim) {
+		leader, _ := s.leader()
+		others := slices.DeleteFunc(s.running(), func(h *host) bool { return h == leader })
+		stopping := &others[0].g.tables
+		stopping.update(func() { stopping.own.Stopping = true })
+		s.await("a refusal to stop a second replica", func() bool {
+			toStop, _ := s.obstacles(others[1])
+			return strings.Contains(toStop, "no majority")
 		})
 	})
 }
