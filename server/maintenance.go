@@ -241,7 +241,8 @@ func (k *maintainer) obstaclesToStop(ctx context.Context, c *maintenance.Cluster
 	if files.Unusable, err = k.m.healer.UnusableWithout(ctx, osts); err != nil {
 		return nil, err
 	}
-	files.Coded = k.m.healer.Status().Coding.CodedFiles > 0
+	copies := k.m.healer.Status()
+	files.Coded = copies.Coding.CodedFiles > 0 || !copies.Counted
 	now := k.cluster()
 	return append(now.ObstaclesToStop(h, files), now.ObstaclesSince(c)...), nil
 }

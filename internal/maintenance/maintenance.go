@@ -87,7 +87,7 @@ type Files struct {
 	Unusable uint64
 	// Unverified have copies that wait for a comparison or a repair, so that the host's may be the only good one.
 	Unverified uint64
-	// Coded says that the file system has coded files, which may be among those.
+	// Coded says that coded files may be among those.
 	Coded bool
 }
 
