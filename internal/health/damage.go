@@ -43,7 +43,8 @@ func checkDirectory(t *Target) (found []admin.Finding) {
 }
 
 const restoreDamaged = "List them with lfs find MOUNT --damaged, and restore them from a backup or remove them. " +
-	"Keep one that reads without an error: only its snapshots are damaged. "
+	"Keep one that reads without an error: only its snapshots are damaged, or an object that it no longer uses: " +
+	"strake check --repair moves that to lost+found, where you can remove it. "
 
 // damagedFiles returns the findings about damaged files, repaired blocks and objects without a file. Damage in all copies
 // is one finding, whichever OSTs list the file.

@@ -82,6 +82,39 @@ func TestOSTsOfACodedFileArePutBack(t *testing.T) {
 	c.repairStopped(t)
 }
 
+// TestOldShardsReturnWithAnOST: the OST is put back, and lists a file as damaged for a shard that the file no longer has.
+// The step that health names ends the warning, and the snapshot stays.
+func TestOldShardsReturnWithAnOST(t *testing.T) {
+	c := newCodedCluster(t, clusterOptions{servers: 3})
+	name := c.directory("d", codedTemplate(twoPlusOne)) + "/f"
+	data := c.write(name, 1<<20)
+	c.code(name)
+	old := c.shards(name)[2] // the parity
+	oss, oldFile := c.server(t, int(old.OST)), c.fileOf(old)
+	c.awaitBaselineOf(t, int(old.OST))
+	earlier := snapshot(t, oss, oss.data[0])
+	must(t, c.overwrite(0, name, data, 0))
+	c.code(name)
+	c.await("the committed destroy of the old shard", func() bool { // The MDT would send any other again.
+		_, err := os.Stat(oldFile)
+		return err != nil && c.number(t, "mds", "osp."+osp.TargetName("strake", old.OST)+"*.destroys_in_flight") == 0
+	})
+	c.makeSnapshot(t, "kept")
+	oss.terminate(t)
+	putBack(t, earlier, oss.data[0])
+	oss.again(t)
+	oss.said(t, "lacks its bytes of a snapshot", 1)
+	c.awaitHealthText(t, "mds", "an object that it no longer uses: strake check --repair")
+
+	if out, _ := output("", c.toolBinary(t), "check", "--mount", c.mnt, "--repair"); !strings.Contains(out, "orphan-object") {
+		t.Fatalf("the check finds no old shard: %s", out)
+	}
+	must(t, os.RemoveAll(c.mnt+"/lost+found"))
+	c.await("the end of the damage", func() bool { return c.number(t, oss.name, "osd-strake.*.damaged_files") == 0 })
+	c.want(name, data)
+	must(t, differ(readPastCache(t, inSnapshot(c.mnt, "kept"+name)), data, 0))
+}
+
 // TestMaintenanceCountsShards: one of three hosts may go, and no second one.
 func TestMaintenanceCountsShards(t *testing.T) {
 	g := newThreeHosts(t, clusterOptions{}, "")

@@ -16,7 +16,7 @@ const (
 	detailVoid = "this copy lacks its bytes of a snapshot" + detailRemedy
 	detailLost = "bytes that only snapshots have are damaged" + detailRemedy
 	// detailRemedy follows each detail, since the file is listed by its live name.
-	detailRemedy = "; keep the live file, and destroy the snapshots that cannot read it"
+	detailRemedy = "; keep the live file, and destroy only the snapshots that cannot read it"
 )
 
 // Version is an object as a snapshot has it. It belongs to one goroutine, and keeps first overwrites of the object
