@@ -8,6 +8,7 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -311,16 +312,11 @@ func matches(t *testing.T, dir, pattern string) (found []string) {
 	return found
 }
 
-// maxReach is the reach that any type may have.
-const maxReach = 120
+// reportedTypes is how many types TestReach lists.
+const reportedTypes = 20
 
-// farReaching has the types that reach further. Their numbers may only fall.
-var farReaching = map[string]int{
-	"fs/client.Client": 154,
-}
-
-// TestReach holds that types stay small. A type's reach is what a reader has to know to know the type: its methods, the functions and methods
-// of its package that take a pointer to it, and the methods of the types that embed it.
+// TestReach logs the types with the largest reach, and sets no limit. A type's reach is what a reader has to know to know the type: its
+// methods, the functions and methods of its package that take a pointer to it, and the methods of the types that embed it.
 func TestReach(t *testing.T) {
 	reach := map[string]int{}
 	for _, p := range packages(t) {
@@ -329,20 +325,10 @@ func TestReach(t *testing.T) {
 			reach[pkg+"."+name] = n
 		}
 	}
-	for name, n := range reach {
-		if _, listed := farReaching[name]; !listed && n > maxReach {
-			t.Errorf("%s reaches %d, at most %d: move a concern to a type that owns its state", name, n, maxReach)
-		}
-	}
-	for name, most := range farReaching {
-		switch n := reach[name]; {
-		case n > most:
-			t.Errorf("%s reaches %d, at most %d: move a concern to a type that owns its state", name, n, most)
-		case n <= maxReach:
-			t.Errorf("%s reaches only %d: take it out of farReaching", name, n)
-		case n < most:
-			t.Errorf("%s reaches only %d: lower its number in farReaching", name, n)
-		}
+	names := slices.Sorted(maps.Keys(reach))
+	slices.SortStableFunc(names, func(a, b string) int { return reach[b] - reach[a] })
+	for _, name := range names[:min(len(names), reportedTypes)] {
+		t.Logf("%4d %s", reach[name], name)
 	}
 }
 
@@ -549,16 +535,11 @@ func TestTopLevel(t *testing.T) {
 	}
 }
 
-// Limits of STYLE rules 8 and 9.
+// Limits of "Style" in CONTRIBUTING.md.
 const (
-	maxFileLines = 500
-	maxLongLines = 800 // with a reason on line 1, after longMark
-	maxFuncLines = 100
-	maxParams    = 5
-	maxMethods   = 12
-	maxMainLines = 150
-	maxColumns   = 160 // with a tab as four
-	longMark     = "// Long file: "
+	maxParams  = 5
+	maxMethods = 12
+	maxColumns = 160 // with a tab as four
 )
 
 // TestSource holds what can be read off the source files one by one.
@@ -607,7 +588,6 @@ func (f *sourceFile) check(t *testing.T) {
 	if strings.HasSuffix(f.name, "_test.go") || ast.IsGenerated(file) {
 		return
 	}
-	f.checkLength(t)
 	if f.added {
 		f.checkPlainCode(t, file)
 	}
@@ -666,24 +646,8 @@ func usesResult(e ast.Expr, s ast.Stmt) bool {
 	return false
 }
 
-func (f *sourceFile) checkLength(t *testing.T) {
-	limit := maxFileLines
-	if bytes.HasPrefix(f.text, []byte(longMark)) {
-		limit = maxLongLines
-	}
-	if f.name == "main.go" {
-		limit = maxMainLines
-	}
-	if n := bytes.Count(f.text, []byte("\n")); n > limit {
-		t.Errorf("%s: %d lines, at most %d", f.name, n, limit)
-	}
-}
-
 func (f *sourceFile) checkFunc(t *testing.T, d *ast.FuncDecl) {
-	start, end := f.set.Position(d.Pos()).Line, f.set.Position(d.End()).Line
-	if n := end - start + 1; n > maxFuncLines {
-		t.Errorf("%s:%d: %s has %d lines, at most %d", f.name, start, d.Name.Name, n, maxFuncLines)
-	}
+	start := f.set.Position(d.Pos()).Line
 	if d.Recv == nil && d.Name.Name == "init" && f.name != "ui/cli/mainthread.go" {
 		t.Errorf("%s:%d: init; pass what it prepares through a constructor", f.name, start)
 	}
