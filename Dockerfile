@@ -14,7 +14,8 @@ COPY assets/package.json assets/package-lock.json ./
 RUN npm ci --no-audit --no-fund
 
 FROM golang:1.26-bookworm AS build
-ARG VERSION=devel
+# The context has no .git. To name the commit, pass --build-arg VERSION="$(.ci/version)".
+ARG VERSION=
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

@@ -3,7 +3,9 @@ package cli
 import (
 	"crypto/sha256"
 	"debug/elf"
+	_ "embed"
 	"fmt"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -25,22 +27,37 @@ func newVersion(deps Deps) *cobra.Command {
 	}
 }
 
-// BuildVersion gives the version that was linked in, or else what go recorded, or else "devel" and a fingerprint.
+// releases lists the releases and their commits. The file describes its format.
+//
+//go:embed releases.txt
+var releases string
+
+// archivedCommit is a commit's hash in a tree from git archive, and a placeholder in any other.
+//
+//go:embed archived.txt
+var archivedCommit string
+
+// unknownCommit ends the version of a build that follows a release and knows no commit. .ci/version prints it too.
+const unknownCommit = "+unknown"
+
+// BuildVersion gives the version that was linked in, or else the one that follows from the list of releases and from
+// what go recorded. If the commit is unknown, it adds a fingerprint. "Versions" in docs/install.md lists the forms.
 func BuildVersion(linked string) string {
-	if linked != "" {
-		return linked
+	version := linked
+	if version == "" {
+		info, ok := debug.ReadBuildInfo()
+		if !ok {
+			info = &debug.BuildInfo{}
+		}
+		version = recordedVersion(info, releases, archivedCommit)
 	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return "devel"
+	if strings.HasSuffix(version, unknownCommit) {
+		return version + fingerprint()
 	}
-	if version := recordedVersion(info); version != "devel" {
-		return version
-	}
-	return "devel" + fingerprint()
+	return version
 }
 
-// fingerprint tells apart builds that know no commit, as with -buildvcs=false. It is "+" and a hash of Go's build ID, or empty.
+// fingerprint tells apart builds that know no commit, as with -buildvcs=false. It is "." and a hash of Go's build ID, or empty.
 func fingerprint() string {
 	f, err := elf.Open("/proc/self/exe")
 	if err != nil {
@@ -49,28 +66,52 @@ func fingerprint() string {
 	defer f.Close()
 	if note := f.Section(".note.go.buildid"); note != nil {
 		if id, err := note.Data(); err == nil {
-			return fmt.Sprintf("+%.6x", sha256.Sum256(id))
+			return fmt.Sprintf(".%.6x", sha256.Sum256(id))
 		}
 	}
 	return ""
 }
 
-// recordedVersion is the tag of the build, or else its commit. As with make build, "-dirty" marks changes that are not committed.
-func recordedVersion(info *debug.BuildInfo) string {
-	version, dirty := strings.TrimSuffix(info.Main.Version, "+dirty"), ""
-	if version == "" || version == "(devel)" {
-		version = "devel"
+// recordedVersion names a build as .ci/version does in a shallow clone. list and archived are the texts of releases.txt
+// and archived.txt.
+func recordedVersion(info *debug.BuildInfo, list, archived string) string {
+	// go would record the commit of any repository that an archive was unpacked in, so the archive's own comes first.
+	if !strings.HasPrefix(archived, "$") {
+		return commitVersion(list, strings.TrimSpace(archived))
 	}
+	var commit, dirty string
 	for _, s := range info.Settings {
 		switch {
 		case s.Key == "vcs.modified" && s.Value == "true":
 			dirty = "-dirty"
-		case s.Key == "vcs.revision" && len(s.Value) >= 12:
-			// For a commit without a tag, go makes up a version that ends in the commit.
-			if commit := s.Value[:12]; version == "devel" || strings.HasSuffix(version, commit) {
-				version = commit
-			}
+		case s.Key == "vcs.revision":
+			commit = s.Value
 		}
 	}
-	return version + dirty
+	module := strings.TrimSuffix(info.Main.Version, "+dirty")
+	// For a commit without a tag, go makes up a version that ends in the commit's time and hash.
+	pseudo := regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})$`).FindStringSubmatch(module)
+	if pseudo != nil {
+		return commitVersion(list, pseudo[1]) + dirty
+	}
+	if strings.HasPrefix(module, "v") {
+		return module + dirty
+	}
+	return commitVersion(list, commit) + dirty
+}
+
+// commitVersion names a commit, which is empty if unknown, after the last release of the list.
+func commitVersion(list, commit string) string {
+	list = strings.TrimSpace(list)
+	last := list[strings.LastIndexByte(list, '\n')+1:]
+	release, hash, hasHash := strings.Cut(last, " ")
+	switch {
+	case !hasHash: // Only a release's own commit lists it without a hash.
+		return release
+	case commit == "":
+		return release + unknownCommit
+	case strings.HasPrefix(commit, hash):
+		return release
+	}
+	return fmt.Sprintf("%s+g%.8s", release, commit)
 }
