@@ -135,7 +135,7 @@ func copyOf(r *rpc.Request) (rpc.Message, []byte) {
 	}
 	var m rpc.Message
 	switch r.Op {
-	case wire.OpStatfs:
+	case wire.OpStatfs, wire.OpPing: // The OSC pings when a request is slow.
 		return nil, nil
 	case wire.OpRead:
 		m = new(wirepb.ReadRequest)

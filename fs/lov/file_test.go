@@ -435,9 +435,16 @@ func TestDelayedErrorIsToldOnce(t *testing.T) {
 			mustWrite(t, f, make([]byte, 300<<10), 0, false)
 			w.osts[0].fail.Store(failWrites(status.IO))
 			if name == "write" { // make it a delayed one
+				// The OST holds its replies back: a flush that finds them there has no need to wait, and tells the error itself.
+				back := make(chan struct{})
+				w.osts[0].away.Store(&back)
 				ctx, cancel := context.WithCancel(bg)
 				cancel()
-				_ = f.Flush(ctx)
+				err := f.Flush(ctx)
+				close(back)
+				if status.Of(err) != status.Interrupted {
+					t.Fatalf("the interrupted flush: %v", err)
+				}
 				if err := w.set.SyncAll(bg); err != nil {
 					t.Fatal(err)
 				}
