@@ -149,51 +149,53 @@ func TestRegisterReportAndWatch(t *testing.T) {
 }
 
 func TestStartsFromTheKeptConfiguration(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "dir", "config")
-	r := newRegistry(t)
-	r.start()
-	m, i := r.client(1, path)
-	if _, err := m.First(limit(t), always); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := m.Register(limit(t), ost("oss1:9880")); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
-		t.Fatalf("kept before it was told to: %v", err)
-	}
-	m.Keep()
-	c, err := m.Fetch(limit(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if fi, err := os.Stat(path); err != nil || fi.Mode().Perm() != 0o600 {
-		t.Fatal(fi, err)
-	}
-	i.Close(limit(t))
-
-	// The MGS is there and has nothing newer: its answer, at once.
-	again, _ := r.client(2, path)
-	before := time.Now()
-	if got, err := again.First(limit(t), always); err != nil || got.Version != c.Version || time.Since(before) > 2*time.Second {
-		t.Fatalf("%v after %v, %v", got, time.Since(before), err)
-	}
-
-	// The MGS is silent: the one kept, after a moment.
-	r.stop()
-	alone, _ := r.client(3, path)
-	got, err := alone.First(limit(t), always)
-	if err != nil || len(got.Targets) != 1 || string(got.Targets[0].Name) != "strake-OST0000" {
-		t.Fatal(got, err)
-	}
-	// Nothing kept, or not enough: ctx ends the waiting.
-	for _, m := range []*mgc.MGC{first(r.client(4, "")), first(r.client(5, path))} {
-		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		if _, err := m.First(ctx, func(c *wirepb.Config) bool { return len(c.Targets) > 1 }); !errors.Is(err, context.DeadlineExceeded) {
-			t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "dir", "config")
+		r := newRegistry(t)
+		r.start()
+		m, i := r.client(1, path)
+		if _, err := m.First(limit(t), always); err != nil {
+			t.Fatal(err)
 		}
-		cancel()
-	}
+		if _, err := m.Register(limit(t), ost("oss1:9880")); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
+			t.Fatalf("kept before it was told to: %v", err)
+		}
+		m.Keep()
+		c, err := m.Fetch(limit(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if fi, err := os.Stat(path); err != nil || fi.Mode().Perm() != 0o600 {
+			t.Fatal(fi, err)
+		}
+		i.Close(limit(t))
+
+		// The MGS is there and has nothing newer: its answer, at once.
+		again, _ := r.client(2, path)
+		before := time.Now()
+		if got, err := again.First(limit(t), always); err != nil || got.Version != c.Version || time.Since(before) > 2*time.Second {
+			t.Fatalf("%v after %v, %v", got, time.Since(before), err)
+		}
+
+		// The MGS is silent: the one kept, after a moment.
+		r.stop()
+		alone, _ := r.client(3, path)
+		got, err := alone.First(limit(t), always)
+		if err != nil || len(got.Targets) != 1 || string(got.Targets[0].Name) != "strake-OST0000" {
+			t.Fatal(got, err)
+		}
+		// Nothing kept, or not enough: ctx ends the waiting.
+		for _, m := range []*mgc.MGC{first(r.client(4, "")), first(r.client(5, path))} {
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			if _, err := m.First(ctx, func(c *wirepb.Config) bool { return len(c.Targets) > 1 }); !errors.Is(err, context.DeadlineExceeded) {
+				t.Error(err)
+			}
+			cancel()
+		}
+	})
 }
 
 func first(m *mgc.MGC, _ *rpc.Import) *mgc.MGC { return m }

@@ -57,11 +57,26 @@ func TestFailPoints(t *testing.T) {
 			t.Error(err)
 		}
 		arm("delay_request", "30", "op:create")
-		began := time.Now()
-		if err := modify(); err != nil || time.Since(began) < 30*time.Millisecond {
-			t.Errorf("%v after %v", err, time.Since(began))
+		if err := modify(); err != nil || fp.Count(0) != 1 {
+			t.Errorf("%v, delayed %d times", err, fp.Count(0))
 		}
 		arm("0", "", "")
+	})
+}
+
+func TestFailPointDelaysARequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "pipe")
+		c.options.FailPoints = failpoint.New()
+		c.start()
+		i := c.connect(nil)
+		if err := c.options.FailPoints.Arm("delay_request", "30", "op:create"); err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		if err := i.Do(t.Context(), &rpc.Request{Op: wire.OpCreate}); err != nil || time.Since(began) != 30*time.Millisecond {
+			t.Errorf("%v after %v", err, time.Since(began))
+		}
 	})
 }
 

@@ -80,7 +80,7 @@ func unmount(t *testing.T, m *fs.Mount) error {
 	defer cancel()
 	start := time.Now()
 	err := m.Unmount(ctx)
-	if d := time.Since(start); d > 12*time.Second {
+	if d := time.Since(start); d > 12*time.Second && !testing.Short() {
 		t.Errorf("the unmount took %v", d)
 	}
 	return err

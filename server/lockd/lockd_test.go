@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
@@ -298,36 +299,38 @@ func TestNoAnswerToAST(t *testing.T) {
 // A client whose connection is cut for good: what it holds goes to others within the grace, be it a lock or an
 // application lock, and an idle one is left alone.
 func TestLostClient(t *testing.T) {
-	const grace = 200 * time.Millisecond
-	c := newCluster(t, lockd.Options{ReconnectGrace: grace})
-	a, b, idle := c.client("a"), c.client("b"), c.client("idle")
-	for _, k := range []*client{a, idle} {
-		if _, _, err := k.lock(write(uint64(len(k.name)), 0, 10)); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		const grace = 200 * time.Millisecond
+		c := newCluster(t, lockd.Options{ReconnectGrace: grace})
+		a, b, idle := c.client("a"), c.client("b"), c.client("idle")
+		for _, k := range []*client{a, idle} {
+			if _, _, err := k.lock(write(uint64(len(k.name)), 0, 10)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := a.flock(1, ldlm.FlockExclusive, 0, 10, 5, true); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := a.flock(1, ldlm.FlockExclusive, 0, 10, 5, true); err != nil {
-		t.Fatal(err)
-	}
-	a.cut(true)
-	idle.cut(true)
-	begin := time.Now()
-	lock := later(func() error { _, _, err := b.lock(write(1, 0, 10)); return err })
-	within(t, "the lost client's lock", lock, nil)
-	within(t, "the lost client's flock", later(func() error { return b.flock(1, ldlm.FlockExclusive, 0, 10, 6, true) }), nil)
-	if d := time.Since(begin); d < grace/2 || c.wasEvicted("a") == "" || c.wasEvicted("idle") != "" {
-		t.Errorf("after %v: a %q, idle %q", d, c.wasEvicted("a"), c.wasEvicted("idle"))
-	}
-	// Only an application lock is wanted.
-	d := c.client("d")
-	if err := d.flock(2, ldlm.FlockExclusive, 0, 10, 7, true); err != nil {
-		t.Fatal(err)
-	}
-	d.cut(true)
-	within(t, "the flock alone", later(func() error { return b.flock(2, ldlm.FlockShared, 0, 10, 6, true) }), nil)
-	if c.wasEvicted("d") == "" {
-		t.Error("d was not evicted")
-	}
+		a.cut(true)
+		idle.cut(true)
+		begin := time.Now()
+		lock := later(func() error { _, _, err := b.lock(write(1, 0, 10)); return err })
+		within(t, "the lost client's lock", lock, nil)
+		within(t, "the lost client's flock", later(func() error { return b.flock(1, ldlm.FlockExclusive, 0, 10, 6, true) }), nil)
+		if d := time.Since(begin); d < grace/2 || c.wasEvicted("a") == "" || c.wasEvicted("idle") != "" {
+			t.Errorf("after %v: a %q, idle %q", d, c.wasEvicted("a"), c.wasEvicted("idle"))
+		}
+		// Only an application lock is wanted.
+		d := c.client("d")
+		if err := d.flock(2, ldlm.FlockExclusive, 0, 10, 7, true); err != nil {
+			t.Fatal(err)
+		}
+		d.cut(true)
+		within(t, "the flock alone", later(func() error { return b.flock(2, ldlm.FlockShared, 0, 10, 6, true) }), nil)
+		if c.wasEvicted("d") == "" {
+			t.Error("d was not evicted")
+		}
+	})
 }
 
 // A connection is cut and comes back: waits go on, locks granted meanwhile are found, nobody is evicted, nothing is granted

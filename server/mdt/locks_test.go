@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -640,30 +641,32 @@ func (w *cutWire) Dial(ctx context.Context, addr string) (net.Conn, error) {
 // TestWantedAndAway: a client that holds a lock and has gone without a word is waited for no longer than the grace, once somebody
 // wants the lock.
 func TestWantedAndAway(t *testing.T) {
-	const grace = 300 * time.Millisecond
-	c := newCluster(t, func(c *cluster) { c.grace = grace })
-	c.h.ctimeAge.Store(0)
-	wire := &cutWire{Transport: c.net}
-	a := c.holding()
-	b := c.holding(func(h *holder) { h.transport = wire })
-	f := a.must(fid.Root, "f", reg|0o644)
-	if _, err := b.lookup(root, fid.Root, "f"); err != nil {
-		t.Fatal(err)
-	}
-	wire.away.Store(true)
-	b.imp.Reconnect()
-	start := time.Now()
-	inTime(t, 15*time.Second, func() {
-		if _, err := a.setattr(root, f, attr.ValidMode, &wirepb.Attr{Mode: 0o600}, 0); err != nil {
-			t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		const grace = 300 * time.Millisecond
+		c := newCluster(t, func(c *cluster) { c.grace = grace })
+		c.h.ctimeAge.Store(0)
+		wire := &cutWire{Transport: c.net}
+		a := c.holding()
+		b := c.holding(func(h *holder) { h.transport = wire })
+		f := a.must(fid.Root, "f", reg|0o644)
+		if _, err := b.lookup(root, fid.Root, "f"); err != nil {
+			t.Fatal(err)
+		}
+		wire.away.Store(true)
+		b.imp.Reconnect()
+		start := time.Now()
+		inTime(t, 15*time.Second, func() {
+			if _, err := a.setattr(root, f, attr.ValidMode, &wirepb.Attr{Mode: 0o600}, 0); err != nil {
+				t.Error(err)
+			}
+		})
+		if d := time.Since(start); d < grace/2 {
+			t.Errorf("after %v it has not had its grace", d)
+		}
+		if exportOf(c, b) != nil {
+			t.Error("the client was not evicted")
 		}
 	})
-	if d := time.Since(start); d < grace/2 {
-		t.Errorf("after %v it has not had its grace", d)
-	}
-	if exportOf(c, b) != nil {
-		t.Error("the client was not evicted")
-	}
 }
 
 func exportOf(c *cluster, cl *client) *target.Export {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strakefs/strake/fs/ldlm"
@@ -182,22 +183,24 @@ func TestReplayWindowEvictsTheAbsent(t *testing.T) {
 
 // TestReplayWindowIsLongerWithoutNotice: clients whom the MGS does not tell of the restart have twice the time to find out.
 func TestReplayWindowIsLongerWithoutNotice(t *testing.T) {
-	const window = 300 * time.Millisecond
-	var asked atomic.Int64
-	f, clients := restartedWith(t, target.Options{ReplayWindow: window, Noticed: func() bool { asked.Add(1); return false }}, 1)
-	began := time.Now()
-	if err := clients[0].Do(t.Context(), &rpc.Request{Op: wire.OpReplayDone}); err != nil {
-		t.Fatal(err)
-	}
-	if err := <-ask(t, clients[0]); err != nil {
-		t.Fatal(err)
-	}
-	if d := time.Since(began); d < 2*window || asked.Load() == 0 {
-		t.Errorf("the one who is away was waited for %v", d)
-	}
-	if n := f.handler.gone.Load(); n != 1 {
-		t.Errorf("%d evicted", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		const window = 300 * time.Millisecond
+		var asked atomic.Int64
+		f, clients := restartedWith(t, target.Options{ReplayWindow: window, Noticed: func() bool { asked.Add(1); return false }}, 1)
+		began := time.Now()
+		if err := clients[0].Do(t.Context(), &rpc.Request{Op: wire.OpReplayDone}); err != nil {
+			t.Fatal(err)
+		}
+		if err := <-ask(t, clients[0]); err != nil {
+			t.Fatal(err)
+		}
+		if d := time.Since(began); d < 2*window || asked.Load() == 0 {
+			t.Errorf("the one who is away was waited for %v", d)
+		}
+		if n := f.handler.gone.Load(); n != 1 {
+			t.Errorf("%d evicted", n)
+		}
+	})
 }
 
 // TestReplayWindowLosesConnections: what a lost connection had asked is dropped, the client asks again; a stop ends what is held.

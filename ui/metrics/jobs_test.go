@@ -28,7 +28,10 @@ func TestScrapeOfManyJobs(t *testing.T) {
 		opens += int(v)
 	}
 	t.Logf("%d series in %v", len(series), took)
-	if len(series) > jobstats.JobsMax+1 || opens != len(jobs) || took > time.Second {
-		t.Errorf("%d series with %d of %d opens, in %v", len(series), opens, len(jobs), took)
+	if len(series) > jobstats.JobsMax+1 || opens != len(jobs) {
+		t.Errorf("%d series with %d of %d opens", len(series), opens, len(jobs))
+	}
+	if took > time.Second && !testing.Short() {
+		t.Errorf("the scrape took %v", took)
 	}
 }

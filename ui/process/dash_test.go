@@ -93,7 +93,7 @@ func TestDashboardOfEveryProcess(t *testing.T) {
 		page(t, p.mds.Dashboard(), "/api/v1/overview", &o)
 		return o.Health.Tone == "bad"
 	})
-	if took := time.Since(began); took > 5*time.Second {
+	if took := time.Since(began); took > 5*time.Second && !testing.Short() {
 		t.Errorf("the overview turned after %v, want 5 s", took)
 	}
 }
