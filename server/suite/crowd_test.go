@@ -395,66 +395,62 @@ func TestRenamesAgainstRmdirOfAncestorsAndDescendants(t *testing.T) {
 	})
 }
 
-// TestSharedFileAndSharedFolderAgainstOwnOnes (IO500's hard patterns): four tasks over two mounts write records of 47,008
+// BenchmarkSharedFileAndSharedFolderAgainstOwnOnes (IO500's hard patterns): four tasks over two mounts write records of 47,008
 // bytes interleaved into one file, and beside it into a file each; and create files of 3,901 bytes in one folder, and
-// beside it in folders of their own. The ratios are what the lock policy decides; they are logged.
-func TestSharedFileAndSharedFolderAgainstOwnOnes(t *testing.T) {
-	if !soak() {
-		t.Skip("a measurement; STRAKE_SOAK=1 asks for it")
-	}
-	coherent(t, func(t *testing.T, m *mounts) {
-		const tasks, record, records, files, length = 4, 47_008, 4000, 5000, 3901
-		dirs := m.folders(t)
-		timed := func(f func(task int, dir string) error) time.Duration {
-			var list []func() error
-			for task := range tasks {
-				list = append(list, func() error { return f(task, dirs[task%2]) })
-			}
-			began := time.Now()
-			together(t, 10*time.Minute, list...)
-			return time.Since(began)
+// beside it in folders of their own. The metrics are the rates of the shared file and folder, as shares of the others. The lock
+// policy decides them.
+func BenchmarkSharedFileAndSharedFolderAgainstOwnOnes(b *testing.B) {
+	const tasks, record, records, files, length = 4, 47_008, 4000, 5000, 3901
+	m := sharedMounts(b, layoutProcesses)
+	dirs := m.folders(b)
+	timed := func(f func(task int, dir string) error) time.Duration {
+		var list []func() error
+		for task := range tasks {
+			list = append(list, func() error { return f(task, dirs[task%2]) })
 		}
-		text := strings.Repeat("x", record)
-		writes := func(name func(task int) string, offset func(task, i int) int64) func(task int, dir string) error {
-			return func(task int, dir string) error {
-				fd, err := unix.Open(dir+"/"+name(task), unix.O_CREAT|unix.O_RDWR|unix.O_CLOEXEC, 0o644)
-				if err != nil {
+		began := time.Now()
+		together(b, 10*time.Minute, list...)
+		return time.Since(began)
+	}
+	text := strings.Repeat("x", record)
+	writes := func(name func(task int) string, offset func(task, i int) int64) func(task int, dir string) error {
+		return func(task int, dir string) error {
+			fd, err := unix.Open(dir+"/"+name(task), unix.O_CREAT|unix.O_RDWR|unix.O_CLOEXEC, 0o644)
+			if err != nil {
+				return err
+			}
+			defer unix.Close(fd)
+			for i := range records {
+				if err := pwrite(fd, text, offset(task, i)); err != nil {
 					return err
 				}
-				defer unix.Close(fd)
-				for i := range records {
-					if err := pwrite(fd, text, offset(task, i)); err != nil {
-						return err
-					}
-				}
-				return unix.Fsync(fd)
 			}
+			return unix.Fsync(fd)
 		}
-		for round := range 3 {
-			m.setstripe(t, fmt.Sprintf("%s/shared%d", dirs[0], round), 4, "1M")
-			for i := range tasks {
-				m.setstripe(t, fmt.Sprintf("%s/own%d.%d", dirs[0], round, i), 4, "1M")
-			}
-			own := timed(writes(func(task int) string { return fmt.Sprintf("own%d.%d", round, task) }, func(task, i int) int64 { return int64(i) * record }))
-			shared := timed(writes(func(task int) string { return fmt.Sprintf("shared%d", round) }, func(task, i int) int64 { return int64(i*tasks+task) * record }))
-			t.Logf("interleaved records: one shared file has %.2f of the rate of files of their own (%v, %v)", own.Seconds()/shared.Seconds(), shared, own)
-			creates := func(folder func(task int) string) func(task int, dir string) error {
-				return func(task int, dir string) error {
-					for i := range files {
-						if err := os.WriteFile(fmt.Sprintf("%s/%s/f%d.%d", dir, folder(task), task, i), []byte(text[:length]), 0o644); err != nil {
-							return err
-						}
-					}
-					return nil
+	}
+	creates := func(folder func(task int) string) func(task int, dir string) error {
+		return func(task int, dir string) error {
+			for i := range files {
+				if err := os.WriteFile(fmt.Sprintf("%s/%s/f%d.%d", dir, folder(task), task, i), []byte(text[:length]), 0o644); err != nil {
+					return err
 				}
 			}
-			must(t, os.Mkdir(fmt.Sprintf("%s/one%d", dirs[0], round), 0o755))
-			for i := range tasks {
-				must(t, os.Mkdir(fmt.Sprintf("%s/dir%d.%d", dirs[0], round, i), 0o755))
-			}
-			own = timed(creates(func(task int) string { return fmt.Sprintf("dir%d.%d", round, task) }))
-			shared = timed(creates(func(task int) string { return fmt.Sprintf("one%d", round) }))
-			t.Logf("small files: one shared folder has %.2f of the rate of folders of their own (%v, %v)", own.Seconds()/shared.Seconds(), shared, own)
+			return nil
 		}
-	})
+	}
+	var ownFiles, sharedFile, ownFolders, sharedFolder time.Duration
+	for round := 0; b.Loop(); round++ {
+		m.setstripe(b, fmt.Sprintf("%s/shared%d", dirs[0], round), 4, "1M")
+		must(b, os.Mkdir(fmt.Sprintf("%s/one%d", dirs[0], round), 0o755))
+		for i := range tasks {
+			m.setstripe(b, fmt.Sprintf("%s/own%d.%d", dirs[0], round, i), 4, "1M")
+			must(b, os.Mkdir(fmt.Sprintf("%s/dir%d.%d", dirs[0], round, i), 0o755))
+		}
+		ownFiles += timed(writes(func(task int) string { return fmt.Sprintf("own%d.%d", round, task) }, func(task, i int) int64 { return int64(i) * record }))
+		sharedFile += timed(writes(func(int) string { return fmt.Sprintf("shared%d", round) }, func(task, i int) int64 { return int64(i*tasks+task) * record }))
+		ownFolders += timed(creates(func(task int) string { return fmt.Sprintf("dir%d.%d", round, task) }))
+		sharedFolder += timed(creates(func(int) string { return fmt.Sprintf("one%d", round) }))
+	}
+	b.ReportMetric(ownFiles.Seconds()/sharedFile.Seconds(), "shared/own-file")
+	b.ReportMetric(ownFolders.Seconds()/sharedFolder.Seconds(), "shared/own-folder")
 }
