@@ -1,21 +1,21 @@
-# strake. The two commands: make up (a mounted file system), make test (everything that has to hold).
+# strake. The two commands: make up (a mounted file system), make test (the tests for every change).
 
 SHELL := /bin/sh
 export PATH := $(PATH):/usr/local/go/bin
 # Lets an older go fetch the version that go.mod names.
 export GOTOOLCHAIN ?= auto
 
-VERSION   := $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
+VERSION   := $(shell .ci/version)
 # Functions begin at cache lines. Otherwise a change that only moves code can cost a tenth of the rate of reads (docs/bench.md).
 GOBUILD    = CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -funcalign=64 -X main.version=$(VERSION)"
 # The settings of GOBUILD that the build cache goes by: with them every step, and every checkout, shares compiled packages.
 GOENV      = GOGC=400 CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath"
-# Packages that go through a mount or run for minutes; the race detector would only slow the kernel's clients down.
-MOUNTED    = ./server/suite/...
+# The packages whose benchmarks need no built binary.
 INPROCESS  = $$(go list ./... | grep -v '/server/suite')
 FUZZTIME  ?= 10m
 
 .PHONY: up down build bundle types test soak lint bench bench-check fuzz race proto clean deb tar image docs vuln govulncheck reproducible test-packages
+.PHONY: test-ci test-full test-counts simulate runner run-kernels
 .PHONY: test-page-sizes test-kernels test-kernels-short run-tests memory suite idle-check check check-source check-vet check-modules check-static check-api check-arm64
 
 # REPLICAS=3 runs the MDT as a group of three processes.
@@ -59,19 +59,50 @@ vuln govulncheck:
 reproducible:
 	@.ci/reproduce
 
-# The .deb in a fresh Debian, the same booted with systemd and autofs, the tar, and the image. soak runs them too.
-test-packages:
-	@.ci/install --packages
-	@$(MAKE) --no-print-directory bundle build
-	STRAKE_SOAK=1 STRAKE_SUITE_BIN=$(CURDIR)/bin/strake go test -count=1 -timeout 1h -v -run '^TestPackage' $(MOUNTED)
-
-# The static checks take the processor time that the tests leave idle. That is too little for a download, so the modules come first.
+# The tiers, which .ci/schedule defines: test, test-ci (what .ci/run adds to test), test-full and soak.
 test:
-	@.ci/install
+	@.ci/install --test
+	@go mod download
+	@GOGC=400 $(GOBUILD) -o bin/strake .
+	@$(MAKE) --no-print-directory run-tests TIER=test
+
+test-ci:
+	@.ci/install --ci
 	@go mod download
 	@.ci/bundle --check
 	@GOGC=400 $(MAKE) --no-print-directory build
-	@$(MAKE) --no-print-directory -k -j3 run-tests test-kernels-short idle-check
+	@$(MAKE) --no-print-directory run-tests TIER=ci
+
+test-full:
+	@.ci/install --packages
+	@go mod download
+	@.ci/bundle --check
+	@GOGC=400 $(MAKE) --no-print-directory build
+	@$(MAKE) --no-print-directory run-tests TIER=full
+
+# PART names one part; make test-counts lists them. Without it all run, one after the other.
+soak:
+ifeq ($(PART),simulation)
+	@$(MAKE) --no-print-directory simulate SEEDS=500
+else
+	@.ci/install --soak
+	@$(MAKE) --no-print-directory bundle build
+	@status=0; $(MAKE) --no-print-directory run-tests TIER=soak || status=1; \
+		[ -n '$(PART)$(ONLY)' ] || $(MAKE) --no-print-directory soak PART=simulation || status=1; exit $$status
+endif
+
+simulate:
+	$(GOENV) STRAKE_SIM_SEEDS=$(SEEDS) STRAKE_SEED=$(SEED) go test -count=1 -timeout 0 -v -run '^TestSeeds$$' ./server/internal/sim
+
+test-counts: runner
+	@bin/runner -count
+	@echo "  PART=simulation"
+
+# The .deb in a fresh Debian, the same booted with systemd and autofs, the tar, and the image.
+test-packages:
+	@.ci/install --packages
+	@$(MAKE) --no-print-directory bundle build
+	@$(MAKE) --no-print-directory run-tests TIER=full ONLY='^packages .*$(ONLY)'
 
 # The tests of two mounts on Debian's kernels under qemu, whose software emulation is about 16 times slower than its host.
 KERNELS = 6.1 6.12
@@ -80,6 +111,9 @@ KERNEL_TESTS = ^Test(Exact|Mappings|TasksOfTwoMounts|TasksReadAtTheEnd|WritesOfT
 test-kernels:
 	@.ci/install
 	@$(MAKE) --no-print-directory build
+	@$(MAKE) --no-print-directory run-kernels
+
+run-kernels:
 	KERNEL_SHIFT=2 .ci/kernels bin/strake '$(KERNEL_TESTS)' $(KERNELS)
 
 # Kernels with pages of 16 and 64 KiB: two mounts on each, and then one beside a mount of this host.
@@ -97,12 +131,15 @@ test-kernels-short:
 idle-check:
 	@GOGC=400 nice -n 19 $(MAKE) --no-print-directory -k check
 
-# ONLY is a pattern for the jobs to run, such as "^suite" or "server/mdt"; RUNFLAGS=-v logs each test's time.
-run-tests:
+runner:
+	@$(GOENV) go build -buildvcs=false -o bin/runner ./server/suite/internal/runner
+
+# ONLY is a pattern for the jobs to run, such as "^suite" or "server/mdt". bin/runner -h lists the RUNFLAGS.
+TIER = full
+run-tests: runner
 	@if [ "$${CI:-}" = true ] && ! { [ "$$(id -u)" = 0 ] && [ -c /dev/fuse ] && true <>/dev/fuse; }; then \
 		echo "make: CI=true needs root and /dev/fuse, or the tests on mounts would be skipped" >&2; exit 1; fi
-	@$(GOENV) go build -o bin/runner ./server/suite/internal/runner
-	STRAKE_SUITE_BIN=$(CURDIR)/bin/strake bin/runner -only '$(ONLY)' $(RUNFLAGS)
+	STRAKE_SUITE_BIN=$(CURDIR)/bin/strake bin/runner -tier $(TIER) -part '$(PART)' -only '$(ONLY)' $(RUNFLAGS)
 
 race memory:
 	@$(MAKE) --no-print-directory run-tests ONLY='^$@ .*$(ONLY)'
@@ -131,16 +168,10 @@ check-api:
 check-arm64:
 	$(GOENV) GOARCH=arm64 go build -gcflags='all=-N -l -dwarf=false' ./...
 
-soak:
-	@.ci/install --soak
-	@$(MAKE) --no-print-directory build
-	STRAKE_SOAK=1 STRAKE_SUITE_BIN=$(CURDIR)/bin/strake go test -count=1 -timeout 12h -v ./...
-	go test -race -count=1 -timeout 1h $(INPROCESS)
-
 lint: bundle
-	go vet ./...
-	go tool staticcheck ./...
-	@go run . manual | cmp - docs/commands.md && .ci/licences | cmp - docs/licences.md || { echo "run make docs"; exit 1; }
+	$(GOENV) go vet ./...
+	$(GOENV) go tool staticcheck ./...
+	@$(GOENV) go run . manual | cmp - docs/commands.md && .ci/licences | cmp - docs/licences.md || { echo "run make docs"; exit 1; }
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo "run gofmt -w on these"; exit 1; }
 
 bench: build

@@ -98,7 +98,7 @@ func (v *conversion) interrupt(oss string, skip int, victim string) (reached boo
 }
 
 // TestEachPartyDiesAtEachStep goes through the requests that a conversion sends to each OSS, and at each kills the MDS, an OSS or the client.
-// make test takes a sample. The cluster's final check finds any object that has leaked.
+// make test-full takes a sample. The cluster's final check finds any object that has leaked.
 func TestEachPartyDiesAtEachStep(t *testing.T) {
 	victims := []string{"mds", "client", "oss0", "oss1", "oss2"}
 	for what, thaws := range map[string]bool{"coding": false, "thaw": true} {

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// The pauses that a soak run allows. make test shares its processors with other tests, and allows tortureStall.
+// The pauses that a soak run allows. make test-full shares its processors with other tests, and allows tortureStall.
 const (
 	pauseLimit = 15 * time.Second
 	// pauseLimitWithClient is for a client that dies with the leader, whose successor waits for it.

@@ -17,7 +17,7 @@ const assets = "../../assets"
 // scriptTimeout ends a script that hangs.
 const scriptTimeout = 8 * time.Minute
 
-// Need skips a test where Chromium or Playwright is not installed; make test sees to both.
+// Need skips a test where Chromium or Playwright is not installed; make test-full sees to both.
 func Need(t testing.TB) {
 	t.Helper()
 	if _, err := exec.LookPath("chromium"); err != nil {

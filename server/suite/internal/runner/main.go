@@ -6,207 +6,192 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"regexp"
 	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 )
 
-// jobTimeout ends a job that hangs, with the stacks of its goroutines.
-const jobTimeout = 15 * time.Minute
-
-// outputDir gets the test binaries and the log of each job.
+// outputDir gets the test binaries, and a directory of logs for each tier or part.
 const outputDir = "bin/test"
 
-// lessCollecting trades memory for processor time, where no test measures memory.
-const lessCollecting = "GOGC=400"
-
-type runner struct {
-	verbose bool
-	tempDir string // TMPDIR of the jobs
-
-	mu             sync.Mutex
-	passed, failed int // guarded by mu
+type options struct {
+	tier, part, only string
+	list, count      bool
+	repeat           int
+	slots            map[class]int
 }
 
 func main() {
-	if err := run(); err != nil {
+	var o options
+	flag.StringVar(&o.tier, "tier", "test", "the `tier` to run: test, ci, full or soak")
+	flag.StringVar(&o.part, "part", "", "the `part` of the tier soak to run (default: one after the other)")
+	flag.StringVar(&o.only, "only", "", "run the jobs whose title, \"stage package name\", matches this `pattern`")
+	flag.BoolVar(&o.list, "list", false, "print the jobs and their tests, and run nothing")
+	flag.BoolVar(&o.count, "count", false, "print how many tests each tier and part has, and run nothing")
+	flag.IntVar(&o.repeat, "repeat", 1, "run each job so many times, to find flaky tests")
+	busy := flag.Int("busy", runtime.NumCPU()+1, "number of busy jobs at a time; a job never computes all the time")
+	waits := flag.Int("waits", 4, "number of waiting jobs at a time")
+	background := flag.Int("background", 2, "number of static checks and virtual machines at a time")
+	flag.Bool("v", false, "has no effect: the logs in "+outputDir+" always have every test's messages and time")
+	flag.Parse()
+	o.slots = map[class]int{classBusy: *busy, classHost: *busy, classWaits: *waits, classBackground: *background, classAlone: 1}
+	if min(*busy, *waits, *background, o.repeat) < 1 {
+		fmt.Fprintln(os.Stderr, "runner: -busy, -waits, -background and -repeat must be 1 at least")
+		os.Exit(2)
+	}
+	if err := run(o); err != nil {
 		fmt.Fprintln(os.Stderr, "runner:", err)
 		os.Exit(1)
 	}
 }
 
-func run() (err error) {
-	var r runner
-	only := flag.String("only", "", "run the jobs whose title, \"stage package name\", matches this `pattern`")
-	busy := flag.Int("busy", runtime.NumCPU()+1, "number of busy jobs at a time; a job never computes all the time")
-	waits := flag.Int("waits", 4, "number of waiting jobs at a time")
-	flag.BoolVar(&r.verbose, "v", false, "write every test's messages and time to the logs in "+outputDir)
-	flag.Parse()
-	if *busy < 1 || *waits < 1 {
-		return errors.New("-busy and -waits must be 1 at least")
+// load reads the tests and the schedule of the module in root.
+func load(root string) ([]testPackage, *schedule, error) {
+	text, err := os.ReadFile(filepath.Join(root, ".ci/schedule"))
+	if err != nil {
+		return nil, nil, err
 	}
-	jobs, err := chooseJobs(*only)
+	s, err := parseSchedule(string(text))
+	if err != nil {
+		return nil, nil, err
+	}
+	all, err := readPackages(root)
+	if err != nil {
+		return nil, nil, err
+	}
+	return all, s, s.verify(all)
+}
+
+// batch is a tier, or a part of the tier soak.
+type batch struct {
+	name string
+	soak bool
+	jobs []job
+}
+
+func run(o options) error {
+	all, s, err := load(".")
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(os.RemoveAll(outputDir), os.MkdirAll(outputDir, 0o755)); err != nil {
+	if o.count {
+		printCounts(all, s)
+		return nil
+	}
+	batches, err := chooseBatches(all, s, o)
+	if err != nil {
 		return err
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	r.tempDir = os.TempDir()
-	if dir, unmount, mountErr := mountScratch(); mountErr != nil {
-		fmt.Printf("runner: no scratch file system (%v): tests of health need %s to be less than 85 %% full\n", mountErr, r.tempDir)
+	var errs []error
+	for _, b := range batches {
+		if o.list {
+			printJobs(b)
+		} else if ctx.Err() == nil {
+			errs = append(errs, runBatch(ctx, b, o))
+		}
+	}
+	return errors.Join(append(errs, ctx.Err())...)
+}
+
+func chooseBatches(all []testPackage, s *schedule, o options) ([]batch, error) {
+	only, err := regexp.Compile(o.only)
+	if err != nil {
+		return nil, err
+	}
+	in, ok := parseTier(o.tier)
+	if !ok {
+		return nil, fmt.Errorf("no tier %q: the tiers are %s", o.tier, strings.Join(tierNames[:], ", "))
+	}
+	parts := s.partNames()
+	if o.part != "" {
+		if in != tierSoak || !slices.Contains(parts, o.part) {
+			return nil, fmt.Errorf("the tier %s has no part %q: soak has %s", in, o.part, strings.Join(parts, ", "))
+		}
+		parts = []string{o.part}
+	}
+	var batches []batch
+	add := func(name string, jobs []job) {
+		jobs = slices.DeleteFunc(jobs, func(j job) bool { return !only.MatchString(j.title()) })
+		if len(jobs) > 0 {
+			batches = append(batches, batch{name: name, soak: in == tierSoak, jobs: jobs})
+		}
+	}
+	if in == tierSoak {
+		for _, part := range parts {
+			add("soak-"+part, s.planSoak(all, part))
+		}
 	} else {
-		r.tempDir = dir
-		defer func() { err = errors.Join(err, unmount()) }()
+		add(in.String(), s.plan(all, in))
+	}
+	if len(batches) == 0 {
+		return nil, fmt.Errorf("no job of the tier %s matches %q", in, o.only)
+	}
+	return batches, nil
+}
+
+// runBatch runs the jobs of a batch, and prints the sum of their results and times.
+func runBatch(ctx context.Context, b batch, o options) (err error) {
+	began := time.Now()
+	r := newRunner(filepath.Join(outputDir, b.name))
+	if err := errors.Join(os.RemoveAll(r.logDir), os.MkdirAll(r.logDir, 0o755)); err != nil {
+		return err
+	}
+	if !b.soak { // The full sizes may not fit into memory.
+		if dir, unmount, mountErr := mountScratch(); mountErr != nil {
+			fmt.Printf("runner: no scratch file system (%v): tests of health need %s to be less than 85 %% full\n", mountErr, r.tempDir)
+		} else {
+			r.tempDir = dir
+			defer func() { err = errors.Join(err, unmount()) }()
+		}
+	}
+	for round := range o.repeat {
+		r.runAll(ctx, b.jobs, o.slots, round)
 	}
 
-	var together sync.WaitGroup
-	together.Go(func() { r.runClass(ctx, jobs, classBusy, *busy) })
-	together.Go(func() { r.runClass(ctx, jobs, classWaits, *waits) })
-	together.Wait()
-	r.runClass(ctx, jobs, classHost, *busy)
-	r.runClass(ctx, jobs, classAlone, 1)
-
-	fmt.Printf("jobs: %d passed, %d failed\n", r.passed, r.failed)
-	if r.passed != len(jobs) {
-		return fmt.Errorf("%d of %d jobs have not passed; their logs are in %s", len(jobs)-r.passed, len(jobs), outputDir)
+	for _, line := range r.known {
+		fmt.Println(knownFailure, line)
+	}
+	fmt.Printf("tier %s: %v\n", b.name, r.counts)
+	total := r.spent.tests + r.spent.builds + r.spent.checks
+	fmt.Printf("tier %s took %.0f s, and %.0f processor seconds: %.0f for tests, %.0f to build them, %.0f for checks\n", b.name,
+		time.Since(began).Seconds(), total.Seconds(), r.spent.tests.Seconds(), r.spent.builds.Seconds(), r.spent.checks.Seconds())
+	if r.counts[failed] > 0 {
+		return fmt.Errorf("the tier %s has failed; its logs are in %s", b.name, r.logDir)
 	}
 	return nil
 }
 
-func chooseJobs(pattern string) ([]job, error) {
-	only, err := regexp.Compile(pattern)
-	if err != nil {
-		return nil, err
+func printJobs(b batch) {
+	for _, j := range b.jobs {
+		fmt.Printf("%s\t%s\t%s\t%s\n", b.name, j.class, j.title(), strings.Join(j.tests, " "))
 	}
-	text, err := os.ReadFile(".ci/schedule")
-	if err != nil {
-		return nil, err
-	}
-	s, err := parseSchedule(string(text))
-	if err != nil {
-		return nil, err
-	}
-	all, err := readSources()
-	if err != nil {
-		return nil, err
-	}
-	jobs, err := plan(all, s)
-	if err != nil {
-		return nil, err
-	}
-	if jobs = slices.DeleteFunc(jobs, func(j job) bool { return !only.MatchString(j.title()) }); len(jobs) == 0 {
-		return nil, fmt.Errorf("no job matches %q", pattern)
-	}
-	return jobs, nil
 }
 
-// runClass runs the jobs of one class in order, so many at a time, and returns when all have ended.
-func (r *runner) runClass(ctx context.Context, jobs []job, c class, slots int) {
-	var running sync.WaitGroup
-	taken := make(chan struct{}, slots)
-	for _, j := range jobs {
-		if j.class != c {
-			continue
+// printCounts prints how many tests each tier runs, and for how many it is the first.
+func printCounts(all []testPackage, s *schedule) {
+	first := map[tier]int{}
+	for _, p := range all {
+		for _, t := range p.tests {
+			first[s.firstTier(t)]++
 		}
-		taken <- struct{}{}
-		if ctx.Err() != nil {
-			break
-		}
-		running.Go(func() {
-			defer func() { <-taken }()
-			r.runJob(ctx, j)
-		})
 	}
-	running.Wait()
-}
-
-// runJob builds the job's binary if no other job has, runs it, and reports.
-func (r *runner) runJob(ctx context.Context, j job) {
-	var cpu time.Duration
-	log := filepath.Join(outputDir, fileName(j.title())+".log")
-	j.once.Do(func() { j.err = j.build(ctx) })
-	began, err := time.Now(), j.err
-	if err == nil {
-		cpu, err = r.execute(ctx, j, log)
+	fmt.Printf("%-24s %6s %11s\n", "tier", "tests", "first here")
+	for _, in := range []tier{tierTest, tierCI, tierFull} {
+		fmt.Printf("%-24s %6d %11d\n", in, countTests(s.plan(all, in)), first[in])
 	}
-	times := fmt.Sprintf("%.1fs\t(cpu %.1fs)", time.Since(began).Seconds(), cpu.Seconds())
-
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if err == nil {
-		r.passed++
-		fmt.Printf("ok  \t%s\t%s\n", j.title(), times)
-		return
+	var soak []job
+	var parts strings.Builder
+	for _, part := range s.partNames() {
+		jobs := s.planSoak(all, part)
+		soak = append(soak, jobs...)
+		fmt.Fprintf(&parts, "%-24s %6d\n", "  PART="+part, countTests(jobs))
 	}
-	r.failed++
-	text, _ := os.ReadFile(log) // There is none after a failed build.
-	fmt.Printf("--- FAIL: %s: %v\n%sFAIL\t%s\t%s\n", j.title(), err, text, j.title(), times)
-}
-
-// execute runs a job with its output in the file log, and returns the CPU time of the process and its children.
-func (r *runner) execute(ctx context.Context, j job, log string) (time.Duration, error) {
-	out, err := os.Create(log)
-	if err != nil {
-		return 0, err
-	}
-	defer out.Close()
-	path, err := filepath.Abs(j.path())
-	if err != nil {
-		return 0, err
-	}
-	cmd := exec.CommandContext(ctx, path, "-test.paniconexit0", "-test.timeout="+jobTimeout.String(), fmt.Sprint("-test.v=", r.verbose),
-		"-test.short", "-test.run="+exactly(j.run), "-test.skip="+exactly(j.skip))
-	cmd.Dir, cmd.Stdout, cmd.Stderr = j.pkg, out, out
-	// By default a process under the race detector sleeps for a second at its exit, and some tests start many.
-	cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"), "TMPDIR="+r.tempDir)
-	if j.stage == stageRace {
-		cmd.Env = append(cmd.Env, lessCollecting)
-	}
-	err = cmd.Run()
-	if cmd.ProcessState == nil {
-		return 0, err
-	}
-	return cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), err
-}
-
-// build compiles the test binary. With -trimpath the build cache serves every checkout, and without cgo it shares packages with make build.
-func (b *binary) build(ctx context.Context) error {
-	race, cgo := "-race=false", "CGO_ENABLED=0"
-	if b.stage == stageRace {
-		race, cgo = "-race=true", "CGO_ENABLED=1"
-	}
-	cmd := exec.CommandContext(ctx, "go", "test", "-c", race, "-trimpath", "-vet=off", "-ldflags=-s -w", "-o", b.path(), "./"+b.pkg)
-	cmd.Env = append(os.Environ(), cgo, lessCollecting)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("build: %w\n%s", err, out)
-	}
-	return nil
-}
-
-func (b *binary) path() string {
-	return filepath.Join(outputDir, fileName(string(b.stage)+" "+b.pkg)+".test")
-}
-
-func (j job) title() string {
-	return strings.TrimSpace(fmt.Sprintf("%s %s %s", j.stage, j.pkg, j.name))
-}
-
-func fileName(title string) string { return strings.NewReplacer(" ", "-", "/", "-").Replace(title) }
-
-// exactly returns the pattern that matches these tests and no others; for none it is empty, which go test takes as no pattern.
-func exactly(tests []string) string {
-	if len(tests) == 0 {
-		return ""
-	}
-	return "^(" + strings.Join(tests, "|") + ")$"
+	fmt.Printf("%-24s %6d %11d\n%s", tierSoak, countTests(soak), first[tierSoak], &parts)
 }

@@ -1,207 +1,160 @@
 package main
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
-	"maps"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 )
 
+// stage is one way to build and run tests.
 type stage string
 
 const (
-	// stageRace is every test outside the suite, under the race detector.
+	// stageShort is tests outside the suite, with -short and without the race detector.
+	stageShort stage = "short"
+	// stageRace is tests outside the suite, under the race detector.
 	stageRace stage = "race"
-	// stageMemory repeats without the race detector the tests that measure memory, since the detector allocates and changes sizes,
-	// and the few that it would slow down by minutes.
+	// stageMemory repeats without the race detector the tests that measure memory, since the detector allocates and changes sizes.
+	// It also has the tests that the schedule calls plain.
 	stageMemory stage = "memory"
 	// stageSuite is the suite on real mounts, without the race detector.
 	stageSuite stage = "suite"
+	// stagePackages is the suite's tests of the .deb, the tar and the image.
+	stagePackages stage = "packages"
+	// stageSoak is tests at their full sizes.
+	stageSoak stage = "soak"
+	// stageCheck is make targets.
+	stageCheck stage = "check"
 )
-
-const suitePackage = "server/suite"
-
-// instruments are the packages that only measure or test the product. They take minutes under the race detector, so all their tests are of
-// stageMemory; make soak runs them under the detector.
-func instruments() []string { return []string{"ui/bench", "server/forgetfs"} }
-
-type class string
 
 const (
-	// classBusy jobs compute. It is the class of everything that the schedule does not name.
-	classBusy class = "busy"
-	// classWaits jobs mostly wait for timeouts, and have slots of their own beside the busy ones.
-	classWaits class = "waits"
-	// classPlain tests are busy ones that run in stageMemory instead of stageRace.
-	classPlain class = "plain"
-	// classHost jobs flush or drop the caches of the whole host, which would falsify other tests. They run together, after those above.
-	classHost class = "host"
-	// classAlone jobs measure time, and run last, one at a time.
-	classAlone class = "alone"
-	// classSoak tests are long ones that get no job: only make soak runs them.
-	classSoak class = "soak"
+	suitePackage = "server/suite"
+	// simulationPackage never runs under the race detector: it computes for long, in code that other tests run under it.
+	simulationPackage = "server/internal/sim"
+	// packageTests is how the names of the tests of stagePackages begin.
+	packageTests = "TestPackage"
 )
 
-var (
-	// testFunc matches a top-level test, whole, in a file that gofmt has formatted. Group 1 is its name.
-	testFunc = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Example)\w*)\((?:\w+ \*testing\.[TF])?\) \{(?:.*\}$|(?s:.*?)^\}$)`)
-	// measuresMemory matches a test that has "alloc" in its name or asks whether the race detector is on.
-	measuresMemory = regexp.MustCompile(`(?i)\Afunc \w*alloc|race(On|Enabled)\b`)
-)
-
-// binary is the test binary of one package in one stage.
-type binary struct {
-	stage stage
-	pkg   string // relative to the module's root
-
-	once sync.Once
-	err  error // of the build
-}
-
-// job is one process of a test binary.
+// job is one process.
 type job struct {
-	*binary
-	name  string // for the report; empty for a whole package
-	class class
-	rank  int      // jobs start in the order of their ranks
-	run   []string // the tests to run; nil for all but those in skip
-	skip  []string
+	placement
+	stage stage
+	pkg   string   // relative to the module's root; empty in stageCheck
+	name  string   // a file, a test or a make target; empty for a whole package
+	tests []string // what has to report a result
+	// skip, unless nil, chooses the tests by exclusion. The job then also runs tests that only a build with the race detector has.
+	skip []string
+	full bool // without -short
+	env  []string
 }
 
-// entry is one line of the schedule.
-type entry struct {
-	class class
-	rank  int
+func (j job) title() string {
+	return strings.Join(strings.Fields(fmt.Sprint(j.stage, " ", j.pkg, " ", j.name)), " ")
 }
 
-// schedule holds entries by "package" or "package Test".
-type schedule map[string]entry
-
-func parseSchedule(text string) (schedule, error) {
-	s := schedule{}
-	for line := range strings.Lines(text) {
-		line, _, _ = strings.Cut(line, "#")
-		words := strings.Fields(line)
-		if len(words) == 0 {
-			continue
-		}
-		if len(words) < 2 || len(words) > 3 || !slices.Contains([]class{classBusy, classPlain, classWaits, classHost, classAlone, classSoak}, class(words[0])) {
-			return nil, fmt.Errorf("schedule: %q: want busy, plain, waits, host, alone or soak, a package, and optionally a test", line)
-		}
-		key := strings.Join(words[1:], " ")
-		if c := class(words[0]); (c == classPlain || c == classSoak) && len(words) != 3 {
-			return nil, fmt.Errorf("schedule: %q: %s needs a test", line, c)
-		}
-		if _, twice := s[key]; twice {
-			return nil, fmt.Errorf("schedule: %s is named twice", key)
-		}
-		s[key] = entry{class: class(words[0]), rank: len(s)}
+// stagesOf returns the stages in which a tier other than soak runs a test.
+func (s *schedule) stagesOf(t test, in tier) []stage {
+	first := s.firstTier(t)
+	if first > in {
+		return nil
 	}
-	return s, nil
+	// .ci/run has run the tier test before, whereas full stands alone.
+	due := first == in || in == tierFull
+	if t.pkg == suitePackage {
+		switch {
+		case !due:
+			return nil
+		case strings.HasPrefix(t.name, packageTests):
+			return []stage{stagePackages}
+		}
+		return []stage{stageSuite}
+	}
+	var stages []stage
+	canRace := !s.isPlain(t) && !t.withoutRace && t.pkg != simulationPackage
+	chosenForCI := in == tierCI && (s.race[t.pkg] || s.race[t.key()])
+	if canRace && (in == tierFull || chosenForCI) {
+		stages = append(stages, stageRace)
+	}
+	switch {
+	case !due:
+	case in != tierFull:
+		stages = append(stages, stageShort)
+	case !canRace || t.measuresMemory:
+		stages = append(stages, stageMemory)
+	}
+	return stages
 }
 
-// lookUp returns the entry of key, or that of a busy job that starts after all named ones.
-func (s schedule) lookUp(key string) entry {
-	if e, ok := s[key]; ok {
-		return e
-	}
-	return entry{class: classBusy, rank: len(s)}
-}
-
-// sources holds the text of test files by package and file name.
-type sources map[string]map[string]string
-
-// readSources reads the test files of the module, as a build without the race detector sees them.
-func readSources() (sources, error) {
-	cmd := exec.Command("go", "list", "-json=ImportPath,Module,Dir,TestGoFiles,XTestGoFiles", "./...")
-	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
-	if err != nil {
-		return nil, fmt.Errorf("go list: %w", err)
-	}
-	all := sources{}
-	for list := json.NewDecoder(bytes.NewReader(out)); list.More(); {
-		var p struct {
-			ImportPath, Dir           string
-			Module                    struct{ Path string }
-			TestGoFiles, XTestGoFiles []string
-		}
-		if err := list.Decode(&p); err != nil {
-			return nil, fmt.Errorf("go list: %w", err)
-		}
-		files := map[string]string{}
-		for _, name := range slices.Concat(p.TestGoFiles, p.XTestGoFiles) {
-			text, err := os.ReadFile(filepath.Join(p.Dir, name))
-			if err != nil {
-				return nil, err
-			}
-			files[name] = string(text)
-		}
-		if len(files) > 0 && p.ImportPath != p.Module.Path { // The root's tests only read source files; make check runs them.
-			all[strings.TrimPrefix(p.ImportPath, p.Module.Path+"/")] = files
-		}
-	}
-	return all, nil
-}
-
-// plan returns the jobs of all stages in the order in which they start. It fails if the schedule names something that does not exist.
-//
-// Invariant: each package has one job that runs whatever neither its other jobs nor a soak entry name, so a test that testFunc misses still runs.
-func plan(all sources, s schedule) ([]job, error) {
+// plan returns the jobs of a tier other than soak, in the order in which they start.
+func (s *schedule) plan(all []testPackage, in tier) []job {
 	var jobs []job
-	unknown := maps.Clone(s)
-	for _, pkg := range slices.Sorted(maps.Keys(all)) {
-		delete(unknown, pkg)
-		e := s.lookUp(pkg)
-		rest := job{binary: &binary{stage: stageRace, pkg: pkg}, class: e.class, rank: e.rank}
-		if pkg == suitePackage {
-			rest.stage = stageSuite
-		} else if slices.Contains(instruments(), pkg) {
-			rest.stage = stageMemory
-		}
-		memory := job{binary: &binary{stage: stageMemory, pkg: pkg}, class: e.class, rank: len(s)}
-		for _, file := range slices.Sorted(maps.Keys(all[pkg])) {
-			batch := job{binary: rest.binary, name: file, class: e.class, rank: e.rank}
-			for _, m := range testFunc.FindAllStringSubmatch(all[pkg][file], -1) {
-				test := m[1]
-				if own, named := s[pkg+" "+test]; own.class == classPlain {
-					delete(unknown, pkg+" "+test)
-					memory.run = append(memory.run, test)
-					rest.skip = append(rest.skip, test)
-				} else if own.class == classSoak {
-					delete(unknown, pkg+" "+test)
-					rest.skip = append(rest.skip, test)
-					continue
-				} else if named {
-					delete(unknown, pkg+" "+test)
-					jobs = append(jobs, job{binary: rest.binary, name: test, class: own.class, rank: own.rank, run: []string{test}})
-					rest.skip = append(rest.skip, test)
-				} else if rest.stage == stageSuite {
-					batch.run, rest.skip = append(batch.run, test), append(rest.skip, test)
-				}
-				if rest.stage == stageRace && (measuresMemory.MatchString(m[0]) || strings.HasPrefix(all[pkg][file], "//go:build !race")) {
-					memory.run = append(memory.run, test)
-				}
-			}
-			if batch.run != nil {
-				jobs = append(jobs, batch)
-			}
-		}
-		jobs = append(jobs, rest)
-		if memory.run != nil {
-			jobs = append(jobs, memory)
+	for _, c := range s.checks {
+		if slices.Contains(c.tiers, in) {
+			jobs = append(jobs, job{placement: placement{class: classBackground, rank: c.rank}, stage: stageCheck, name: c.target})
 		}
 	}
-	if len(unknown) > 0 {
-		return nil, fmt.Errorf("schedule: no such test or package: %q", slices.Sorted(maps.Keys(unknown)))
+	for _, p := range all {
+		for _, st := range []stage{stageShort, stageRace, stageMemory, stageSuite, stagePackages} {
+			chosen := func(t test) bool { return slices.Contains(s.stagesOf(t, in), st) }
+			jobs = append(jobs, s.jobsOf(p, st, chosen)...)
+		}
 	}
 	slices.SortStableFunc(jobs, func(a, b job) int { return a.rank - b.rank })
-	return jobs, nil
+	return jobs
+}
+
+// jobsOf groups the chosen tests of a package. A test that has a placement gets a job of its own. The others share one, in the suite
+// one for each file.
+func (s *schedule) jobsOf(p testPackage, st stage, chosen func(test) bool) []job {
+	var jobs []job
+	for _, t := range p.tests {
+		if !chosen(t) {
+			continue
+		}
+		j := job{placement: s.placementOf(p.path), stage: st, pkg: p.path}
+		if own, named := s.placements[t.key()]; named {
+			j.placement = own
+			j.name = t.name
+		} else if p.path == suitePackage {
+			j.name = t.file
+		}
+		if st == stagePackages || st == stageSoak {
+			j.full = true
+			j.env = []string{"STRAKE_SOAK=1"}
+		}
+		i := slices.IndexFunc(jobs, func(other job) bool { return other.name == j.name })
+		if i < 0 {
+			i = len(jobs)
+			jobs = append(jobs, j)
+		}
+		jobs[i].tests = append(jobs[i].tests, t.name)
+	}
+	for i := range jobs {
+		if j := &jobs[i]; j.stage == stageRace && j.name == "" {
+			j.skip = p.testsExcept(j.tests)
+		}
+	}
+	return jobs
+}
+
+// testsExcept returns the names of the package's other tests, and never nil.
+func (p testPackage) testsExcept(names []string) []string {
+	others := []string{}
+	for _, t := range p.tests {
+		if !slices.Contains(names, t.name) {
+			others = append(others, t.name)
+		}
+	}
+	return others
+}
+
+// countTests returns how many different tests the jobs have.
+func countTests(jobs []job) int {
+	tests := map[string]bool{}
+	for _, j := range jobs {
+		for _, name := range j.tests {
+			tests[j.pkg+" "+name] = true
+		}
+	}
+	return len(tests)
 }
