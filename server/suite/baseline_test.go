@@ -28,6 +28,8 @@ const (
 	oldestBaseline = "32aa1c4"
 	// groupBaseline has replicas, mirrors and the trash.
 	groupBaseline = "70912a45"
+	// snapshotBaseline has snapshots, erasure coding, accounts, key rotation and clients that restart under programs.
+	snapshotBaseline = "14c26792"
 )
 
 // baseline returns the binary and the source tree of the oldest baseline.
@@ -50,9 +52,19 @@ func baselineAt(t testing.TB, commit string) (bin, src string) {
 	return filepath.Join(dir, "strake"), filepath.Join(dir, "src")
 }
 
+// baselineCommits lists the baselines, oldest first.
+func baselineCommits(t testing.TB) []string {
+	return strings.Fields(run(t, "", filepath.Join(moduleRoot(), ".ci", "baseline"), "--list"))
+}
+
 // eachBaseline runs a subtest for each baseline.
 func eachBaseline(t *testing.T, test func(t *testing.T, bin, src string)) {
-	for commit := range strings.FieldsSeq(run(t, "", filepath.Join(moduleRoot(), ".ci", "baseline"), "--list")) {
+	eachBaselineOf(t, baselineCommits(t), test)
+}
+
+// eachBaselineOf runs a subtest for each of some baselines.
+func eachBaselineOf(t *testing.T, commits []string, test func(t *testing.T, bin, src string)) {
+	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
 			bin, src := baselineAt(t, commit)
 			test(t, bin, src)
@@ -254,7 +266,8 @@ func TestClientOfTheBaselineIsRefusedMirroredFiles(t *testing.T) {
 // TestCommandLineOfTheBaselineExists holds commands, aliases, flags, environment variables and mount options.
 func TestCommandLineOfTheBaselineExists(t *testing.T) {
 	t.Parallel()
-	_, src := baselineAt(t, groupBaseline) // It has all mount options of the older one.
+	commits := baselineCommits(t)
+	_, src := baselineAt(t, commits[len(commits)-1]) // It has all mount options of the older ones.
 	text, err := os.ReadFile(filepath.Join(src, "server/config/mountopt.go"))
 	must(t, err)
 	var candidates []string

@@ -92,12 +92,12 @@ func TestManyRequestsInFlight(t *testing.T) {
 	})
 }
 
-// A server of a baseline allows 8 and 16 requests, and disconnects a client that sends more.
+// A server of 0.1.0 or 0.2.0 allows 8 and 16 requests, and disconnects a client that sends more.
 func TestServersOfTheBaselinesCapRequestsInFlight(t *testing.T) {
 	t.Parallel()
 	current, err := strakeBinary()
 	must(t, err)
-	eachBaseline(t, func(t *testing.T, old, _ string) {
+	eachBaselineOf(t, []string{oldestBaseline, groupBaseline}, func(t *testing.T, old, _ string) {
 		c := newCluster(t, layoutProcesses, clusterOptions{binary: old, env: []string{"STRAKE_FAULT_INJECTION=on"}})
 		m := &mounts{cluster: c, at: c.dirs()}
 		c.node(t, "client").terminate(t)

@@ -211,7 +211,7 @@ func TestTenThousandOSTs(t *testing.T) {
 
 	wantSmallRestart(t, oss, address)
 	wantFewPolls(t, &osts, count/simulatedPerOSS)
-	eachBaseline(t, func(t *testing.T, old, _ string) {
+	eachBaselineOf(t, []string{oldestBaseline, groupBaseline}, func(t *testing.T, old, _ string) {
 		out, err := output("", old, "--role=client", "--mgs", address, "--insecure", "--http", "none", "--mount", t.TempDir())
 		if err == nil || strings.Count(out, "upgrade this node") != 1 {
 			t.Errorf("an old client: %v: %s", err, out)
