@@ -19,7 +19,9 @@ import (
 
 // TestMain lets the test binary be what the product's binary is asked for here: servers and clients, lfs, a rank, its version.
 func TestMain(m *testing.M) {
-	if len(os.Args) < 2 || strings.HasPrefix(os.Args[1], "-test.") {
+	// A client's child must never run the tests: each of their clients would start another.
+	watcher := os.Args[0] == "fuse-watch"
+	if !watcher && (len(os.Args) < 2 || strings.HasPrefix(os.Args[1], "-test.")) {
 		os.Exit(m.Run())
 	}
 	os.Exit(cli.Main(cli.Deps{

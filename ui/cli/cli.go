@@ -98,7 +98,7 @@ func run(deps Deps, name string, args []string) error {
 	case mountHelperName, typeHelperName:
 		return asMount(mountHelper(deps, args))
 	case watchName:
-		return watch(deps, args)
+		return watch(args)
 	case umountHelperName:
 		return umountHelper(deps, args)
 	case "lfs", "lctl":

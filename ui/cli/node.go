@@ -128,7 +128,7 @@ func (r *runner) mountWatcher() mountwatch.Watcher {
 	if r.deps.worker != nil {
 		return r.deps.worker.link
 	}
-	return childWatcher{r.log}
+	return newChildWatcher(r.log)
 }
 
 // succeed is run for a worker that takes mounts over. A stop waits until it serves them, and the supervisor bounds that wait.

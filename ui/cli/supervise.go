@@ -37,7 +37,7 @@ func start(ctx context.Context, deps Deps, cfg config.Config, src *source) error
 	first := note{Version: takeover.Version, Flags: src.flags, Settings: src.running}
 	status, err := supervisor.Run(supervisor.Options{
 		Note: first.encode(), Environ: workerEnviron(deps.Environ), Stdin: deps.Stdin, Stdout: deps.Stdout, Stderr: deps.Stderr, Log: log, Notify: r.notify,
-		Watcher: childWatcher{log},
+		Watcher: newChildWatcher(log),
 		Up: func(mounts []mounttab.Entry, restart func(context.Context, string) (supervisor.Restarted, error)) {
 			if unreachable == nil {
 				go serveRestarts(restarts, mounts, restart)
