@@ -40,8 +40,7 @@ type barRule int
 const (
 	// byEstimate wants the ratio at the bar, and its lower limit within lowSlack of it.
 	byEstimate barRule = iota
-	byLowerLimit
-	// byUpperLimit fails only a ratio that is certainly below the bar.
+	// byUpperLimit fails only a ratio whose whole interval, from leastRounds or more, lies below the bar.
 	byUpperLimit
 )
 
@@ -122,24 +121,25 @@ func (c *comparison) judge() {
 }
 
 func (c *comparison) meetsBar() bool {
-	switch {
-	case c.rule == byUpperLimit:
-		return c.High >= c.Bar
-	case len(c.Rounds) < leastRounds:
-		return false
-	case c.rule == byLowerLimit:
-		return c.Low >= c.Bar
+	enough := len(c.Rounds) >= leastRounds
+	if c.rule == byUpperLimit {
+		return !enough || !c.belowBar()
 	}
-	return c.interval().meets(c.Bar)
+	return enough && c.interval().meets(c.Bar)
 }
+
+// belowBar reports whether there is an interval, and all of it lies below the bar.
+func (c *comparison) belowBar() bool { return len(c.Rounds) > 0 && c.High < c.Bar }
 
 func (c *comparison) width() float64 { return max(c.High-c.Ratio, c.Ratio-c.Low) / c.Ratio }
 
 // need is how many times wider the limits are than they should be. It does not depend on which side of its bar the ratio is.
 func (c *comparison) need() float64 {
 	switch {
-	case len(c.Rounds) == 0, c.Bar > 0 && len(c.Rounds) < leastRounds:
+	case len(c.Rounds) == 0:
 		return math.Inf(1)
+	case c.Bar > 0 && len(c.Rounds) < leastRounds:
+		return math.MaxFloat32 / float64(len(c.Rounds)) // Above any width, and most for the fewest rounds.
 	case c.Bar == 0 && c.sums[armOurs].elapsed > shownMost:
 		return 0
 	case c.Bar == 0:
@@ -156,7 +156,7 @@ const comparisonHead = "ours/control\tper second\tserver CPU, us\trounds\tratio 
 func (c *comparison) String() string {
 	verdict := "-"
 	if c.Bar > 0 {
-		limit := map[barRule]string{byLowerLimit: " at the lower limit", byUpperLimit: " at the upper limit"}[c.rule]
+		limit := map[barRule]string{byUpperLimit: " at the upper limit"}[c.rule]
 		if verdict = fmt.Sprintf("%.2f%s %s", c.Bar, limit, holdsText(c.Holds)); !c.Settled {
 			verdict += ", not known to 1 %"
 		}

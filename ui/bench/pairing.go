@@ -56,16 +56,52 @@ func (p *pairing) settle(ctx context.Context, spells ...spell) error {
 				break
 			}
 		}
-		s := spells[next]
-		p.now.begin("%s: %d rounds", s.feeds[0].Name, len(s.feeds[0].Rounds))
-		if err := s.run(); err != nil {
-			return fmt.Errorf("%s: %w", s.feeds[0].Name, err)
-		}
-		for _, c := range s.feeds {
-			c.judge()
+		if err := p.runSpell(spells[next]); err != nil {
+			return err
 		}
 	}
 	return ctx.Err()
+}
+
+// runSpell runs s once, and brings the figures of its comparisons up to date.
+func (p *pairing) runSpell(s spell) error {
+	p.now.begin("%s: %d rounds", s.feeds[0].Name, len(s.feeds[0].Rounds))
+	if err := s.run(); err != nil {
+		return fmt.Errorf("%s: %w", s.feeds[0].Name, err)
+	}
+	for _, c := range s.feeds {
+		c.judge()
+	}
+	return nil
+}
+
+// confirm goes on measuring each ratio whose interval lies below its bar, whatever the deadline, until the interval reaches the bar or the ratio
+// has twice its rounds and leastRounds. So a real loss fails also in a short run, and one of many intervals that is low by chance seldom does.
+// With --minutes=0 it measures nothing.
+func (p *pairing) confirm(ctx context.Context, spells ...spell) error {
+	if p.minutes == 0 {
+		return nil
+	}
+	for _, s := range spells {
+		for _, c := range s.feeds {
+			wanted := max(2*len(c.Rounds), leastRounds)
+			// A spell may add no round, so the spells are bounded too.
+			for n := 0; n < wanted && len(c.Rounds) < wanted && c.belowBar() && ctx.Err() == nil; n++ {
+				if err := p.runSpell(s); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// decide is settle, and then confirm.
+func (p *pairing) decide(ctx context.Context, spells ...spell) error {
+	if err := p.settle(ctx, spells...); err != nil {
+		return err
+	}
+	return p.confirm(ctx, spells...)
 }
 
 // neediest is the index of the spell with the greatest need, -1 if none needs more rounds.
@@ -271,4 +307,16 @@ func (g gang) repeat(ctx context.Context, length time.Duration) (float64, error)
 		return err
 	})
 	return float64(done.Load()), err
+}
+
+// times lets the gang do count steps, rounded up to as many for each worker, outside of any round. It returns their number.
+func (g gang) times(ctx context.Context, count int) (float64, error) {
+	each := (count + g.workers - 1) / g.workers
+	err := fanOut(ctx, g.workers, g.workers, func(ctx context.Context, i int) (err error) {
+		for n := 0; n < each && err == nil && ctx.Err() == nil; n++ {
+			err = g.step(i, n)
+		}
+		return err
+	})
+	return float64(each * g.workers), err
 }

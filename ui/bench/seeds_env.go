@@ -20,6 +20,10 @@ const (
 	envBlocks  = 1 << 18 // of each client's object, a hole but for the last one
 	// strayAllocations for an operation count as none: pings go on beside it, and pools are filled again after a garbage collection.
 	strayAllocations = 0.01
+	// controlSteps are enough to show that the control allocates. Profiling each of its allocations is slow.
+	controlSteps = 256
+	// allocationCounts bounds how often allocations are counted, each time over four times the steps.
+	allocationCounts = 4
 	// tlsRead allocates once for each read from a socket in Go 1.26, whatever its caller does. It is counted apart.
 	tlsRead = "crypto/tls.(*Conn).readFromUntil"
 )
@@ -38,7 +42,7 @@ func (r *seedRun) envs(ctx context.Context) error {
 	env, wait := controlOf(r.servers[1], "rpc.server.control_fresh_env"), controlOf(r.mounters()[0], "llite.*.control_fresh_context")
 	f := r.found
 	read, open := f.about(1, "4 KiB reads, env reused/made"), f.compare(0.98, "open and close, context reused/made")
-	err = r.settle(ctx, spellOf(func() error { return r.switched(ctx, read, env, reads) }, read),
+	err = r.decide(ctx, spellOf(func() error { return r.switched(ctx, read, env, reads) }, read),
 		spellOf(func() error { return r.switched(ctx, open, wait, opens) }, open))
 	if err != nil {
 		return err
@@ -89,18 +93,37 @@ func (r *seedRun) fakeReads(ctx context.Context) (gang, error) {
 // looks at the wrong place.
 func (r *seedRun) allocatesNothing(ctx context.Context, name string, l lever, g gang, functions ...string) error {
 	var each, tls [2]float64
-	var count float64
-	err := l.each(ctx, func(arm int) error {
-		stacks, err := profiled(ctx, l.of, "allocs", func() (err error) { count, err = g.repeat(ctx, r.probe); return err })
-		all := countBelow(stacks, functions...)
-		stacks = slices.DeleteFunc(stacks, func(s callStack) bool { return s.functions[0] == tlsRead })
-		own := countBelow(stacks, functions...)
-		each[arm], tls[arm] = own/count, (all-own)/count
+	err := l.each(ctx, func(arm int) (err error) {
+		steps := r.counted()
+		if arm == armControl {
+			steps = min(steps, controlSteps)
+		}
+		// Pools and workers that are made again cost some hundred allocations however long the count is. If that may be all, a longer one tells.
+		for range allocationCounts {
+			each[arm], tls[arm], err = allocationsOf(ctx, l.of, g, steps, functions)
+			if err != nil || each[arm] < strayAllocations || each[arm] >= 1 {
+				break
+			}
+			steps *= 4
+		}
 		return err
 	})
 	r.found.beside(name, "-", "%.2f -> %.2f, and %.2f inside Go's crypto/tls", each[armControl], each[armOurs], tls[armOurs])
 	r.found.require(name+", without crypto/tls", each[armOurs], fmt.Sprint("under ", strayAllocations), each[armOurs] < strayAllocations && each[armControl] >= 1)
 	return err
+}
+
+// allocationsOf is a process's allocations below some functions per step of a gang: its own, and those of tlsRead.
+func allocationsOf(ctx context.Context, of *process, g gang, steps int, functions []string) (own, tls float64, err error) {
+	var count float64
+	stacks, err := profiled(ctx, of, "allocs", func() (err error) { count, err = g.times(ctx, steps); return err })
+	if err != nil {
+		return 0, 0, err
+	}
+	all := countBelow(stacks, functions...)
+	stacks = slices.DeleteFunc(stacks, func(s callStack) bool { return s.functions[0] == tlsRead })
+	own = countBelow(stacks, functions...)
+	return own / count, (all - own) / count, nil
 }
 
 func openAndClose(path string) error {

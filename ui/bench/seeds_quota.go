@@ -16,6 +16,9 @@ func (r *seedRun) quota(ctx context.Context) error {
 	if err := field.limit(ctx, true); err != nil {
 		return err
 	}
+	if err := r.lockSleeps(ctx); err != nil {
+		return err
+	}
 	if err := r.globalLock(ctx); err != nil {
 		return err
 	}
@@ -25,42 +28,52 @@ func (r *seedRun) quota(ctx context.Context) error {
 	ops, most := [...]string{"creates", "unlinks"}, quotaThreads[len(quotaThreads)-1]
 	for _, threads := range quotaThreads {
 		for i, op := range ops {
-			on[i] = f.quotaPoint(op, threads)
+			on[i] = f.about(quotaBar, "%s by %d, quota on/off", op, threads)
 		}
 		spells = append(spells, r.quotaSpell(ctx, field, threads, quotaOff, on))
 	}
 	for i, op := range ops {
 		locked[i] = f.compare(0, "%s by %d, on/global lock", op, most)
 	}
-	if err := r.settle(ctx, append(spells, r.quotaSpell(ctx, field, most, quotaControl, locked))...); err != nil {
+	if err := r.decide(ctx, append(spells, r.quotaSpell(ctx, field, most, quotaControl, locked))...); err != nil {
 		return err
 	}
-	f.poolQuotaPoints()
+	if err := r.confirm(ctx, r.pooled(f.compare(quotaBar, "all points, quota on/off"), spells)); err != nil {
+		return err
+	}
 	f.beside("16 threads on a mount lose by quota without that lock", "0 to 11 %, 7 to 27 %", "%.1f %%, %.1f %%", 100*(1-on[0].Ratio), 100*(1-on[1].Ratio))
 	cost, err := r.storeCosts(ctx, r.quotaLever(quotaOff))
 	f.beside("records committed per create, off -> on", "-", "%.4f -> %.4f", cost[armControl].records, cost[armOurs].records)
+	f.atMost("transactions that quota adds to a create", cost[armOurs].transactions-cost[armControl].transactions, strayWrites)
+	f.atMost("committed records that quota adds to a create", cost[armOurs].records-cost[armControl].records, strayWrites)
 	return err
 }
 
-// quotaPoint enters one operation by one number of threads. The worst of ten noisy ratios is low by chance, so a point fails only if its whole
-// interval lies below the bar.
-func (r *seedReport) quotaPoint(op string, threads int) *comparison {
-	c := r.about(quotaBar, "%s by %d, quota on/off", op, threads)
-	c.rule = byUpperLimit
-	return c
-}
-
-// poolQuotaPoints enters the rounds of all points together. Their interval is much narrower, and has to lie wholly at or above the bar.
-func (r *seedReport) poolQuotaPoints() {
-	all := r.compare(quotaBar, "all points, quota on/off")
-	all.rule = byLowerLimit
-	for _, c := range r.central {
-		all.Rounds = append(all.Rounds, c.Rounds...)
-		for arm, sum := range c.sums {
-			all.sums[arm] = all.sums[arm].plus(sum)
+// pooled fills all with the rounds of the spells' comparisons together, whose interval is much narrower than any one's. It returns a spell that runs
+// each of them once and pools again.
+func (p *pairing) pooled(all *comparison, spells []spell) spell {
+	pool := func() {
+		all.Rounds, all.sums = nil, [2]piece{}
+		for _, s := range spells {
+			for _, c := range s.feeds {
+				all.Rounds = append(all.Rounds, c.Rounds...)
+				for arm, sum := range c.sums {
+					all.sums[arm] = all.sums[arm].plus(sum)
+				}
+			}
 		}
+		all.judge()
 	}
-	all.judge()
+	pool()
+	return spellOf(func() error {
+		for _, s := range spells {
+			if err := p.runSpell(s); err != nil {
+				return err
+			}
+		}
+		pool()
+		return nil
+	}, all)
 }
 
 func (r *seedRun) quotaLever(control way) lever {

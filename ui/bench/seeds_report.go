@@ -51,9 +51,10 @@ type seedCondition struct {
 	Holds bool    `json:"holds"`
 }
 
-// compare enters a comparison; one with a bar of 0 is only shown.
+// compare enters a comparison, which holds until its rounds show otherwise. One with a bar of 0 is only shown.
 func (r *seedReport) compare(bar float64, format string, args ...any) *comparison {
-	c := &comparison{Name: fmt.Sprintf(format, args...), Bar: bar}
+	c := &comparison{Name: fmt.Sprintf(format, args...), Bar: bar, rule: byUpperLimit}
+	c.Holds = true
 	r.Comparisons = append(r.Comparisons, c)
 	return c
 }
@@ -73,9 +74,15 @@ func (r *seedReport) require(name string, value float64, bar string, holds bool)
 	r.Conditions = append(r.Conditions, seedCondition{name, value, bar, holds})
 }
 
+// atMost enters a counted quantity that may reach a limit.
+func (r *seedReport) atMost(name string, value, limit float64) {
+	r.require(name, value, fmt.Sprint("at most ", limit), value <= limit)
+}
+
 func (r *seedReport) conclude(took time.Duration) {
-	for i, c := range r.central {
-		if i == 0 || c.Ratio < r.Ratio {
+	for _, c := range r.central {
+		lower := len(c.Rounds) > 0 && c.Ratio < r.Ratio
+		if len(r.Rounds) == 0 || lower {
 			r.RatioOf, r.outcome = c.Name, c.outcome
 		}
 	}

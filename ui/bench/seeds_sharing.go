@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -15,9 +14,12 @@ import (
 )
 
 const (
-	// resourceLookup is the function that finds a lock resource, and profileTop the places of a profile that it must stay out of.
+	// resourceLookup is the function that finds a lock resource.
 	resourceLookup = "ldlm.(*table).find"
-	profileTop     = 20
+	// resourceLoadMax is how many resources a chain may have on average, and resourceChainMax how many the longest may. At that load a sound hash
+	// gives one chain in 10^15 more.
+	resourceLoadMax  = 1
+	resourceChainMax = 16
 )
 
 // sharing is COS: creates on two mounts against an MDT that tracks no dependencies, and the size of the resource table.
@@ -34,12 +36,59 @@ func (r *seedRun) sharing(ctx context.Context) error {
 	on := f.about(cosEstimate, "creates, COS=1/base")
 	spells := []spell{at(on, armOurs, false), at(f.compare(0, "creates, COS=0/base"), armControl, false),
 		at(f.compare(0, "sharing, COS=1/base"), armOurs, true), at(f.compare(0, "sharing, COS=0/base"), armControl, true)}
+	if err := r.forcedCommits(ctx); err != nil {
+		return err
+	}
 	if err := r.resourceTable(ctx); err != nil {
 		return err
 	}
-	err := r.settle(ctx, spells...)
+	err := r.decide(ctx, spells...)
 	f.beside("COS=1 costs creates that share nothing", "6 %, after its fixes 2 %", "%.1f %%", 100*(1-on.Ratio))
 	return err
+}
+
+// sharingCreates bounds the creates with sharing that are counted: each may wait for a commit.
+const sharingCreates = 128
+
+// forcedCommits requires that commit on share starts no commit for creates that share nothing. Creates that share have to show some, or commit on
+// share is not at work.
+func (r *seedRun) forcedCommits(ctx context.Context) error {
+	apart, err := r.commitsPerCreate(ctx, false, r.counted())
+	if err != nil {
+		return err
+	}
+	shared, err := r.commitsPerCreate(ctx, true, sharingCreates)
+	r.found.require("commits forced per create without sharing", apart, "exactly 0", apart == 0)
+	r.found.require("commits forced per create with sharing", shared, "above 0", shared > 0)
+	return err
+}
+
+// commitsPerCreate counts the commits that commit on share starts during some steps of twoCreate.
+func (r *seedRun) commitsPerCreate(ctx context.Context, shared bool, creates int) (each float64, err error) {
+	c, err := r.simulated(ctx)
+	if err != nil {
+		return 0, err
+	}
+	read := func(sum *int64) error {
+		return figuresOf(ctx, r.servers[:1], map[string]*int64{"mdt.*.async_commit_count": sum, "mdt.*.foreseen_commit_count": sum})
+	}
+	err = r.twoCreate(ctx, shared, func(g gang) error {
+		if err := c.commit(ctx); err != nil { // Both mounts have just changed the root, which is sharing.
+			return err
+		}
+		var before, after int64
+		if err := read(&before); err != nil {
+			return err
+		}
+		count, err := g.times(ctx, creates)
+		if err != nil {
+			return err
+		}
+		err = read(&after)
+		each = float64(after-before) / count
+		return err
+	})
+	return each, err
 }
 
 // twoCreate lets use run a thread on each of two mounts that creates files in a new folder of its own. If they share, each also changes the mode of the
@@ -94,32 +143,38 @@ func (r *seedRun) resourceTable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	f, fixed := r.found, controlOf(r.mds(), "ldlm.namespaces.mdt-*.control_fixed_table")
-	var place, percent [2]float64
-	var table [2]map[string]string
-	err = fixed.each(ctx, func(arm int) error {
-		return r.twoCreate(ctx, false, func(g gang) error {
-			length := [...]time.Duration{armOurs: 5 * r.probe, armControl: r.probe / 2}[arm] // The twentieth place takes many more samples than the first.
-			stacks, err := profiled(ctx, r.mds(), "cpu", func() error { _, err := g.repeat(ctx, length); return err })
-			place[arm], percent[arm] = placeOf(stacks, resourceLookup)
-			if err == nil {
-				table[arm], err = hashStats(ctx, r.mds(), "ldlm.namespaces.mdt-*")
-			}
-			return err
-		})
+	const namespace = "ldlm.namespaces.mdt-*"
+	f, fixed := r.found, controlOf(r.mds(), namespace+".control_fixed_table")
+	// Before the first switch, which resizes the table: what counts is the size that it has grown to by itself.
+	grown, err := tableWith(ctx, r.mds(), namespace, r.files/2)
+	if err != nil {
+		return err
+	}
+	f.atMost("resources per chain of the MDS's table", grown.load(), resourceLoadMax)
+	f.atMost("resources in its longest chain", float64(grown.longest), resourceChainMax)
+	growing := f.compare(0, "creates, table growing/fixed")
+	err = r.twoCreate(ctx, false, func(g gang) error {
+		g.stretch = 10
+		return r.longer(func() error { return r.switchedWrites(ctx, growing, fixed, g) })
 	})
 	if err != nil {
 		return err
 	}
+	growing.judge()
+	var place, percent [2]float64
+	var control tableSize
+	err = fixed.each(ctx, func(arm int) error {
+		return r.twoCreate(ctx, false, func(g gang) error {
+			stacks, err := profiled(ctx, r.mds(), "cpu", func() error { _, err := g.repeat(ctx, r.probe); return err })
+			place[arm], percent[arm] = placeOf(stacks, resourceLookup)
+			if err == nil && arm == armControl {
+				control, err = tableWith(ctx, r.mds(), namespace, 0)
+			}
+			return err
+		})
+	})
 	f.beside("resource lookup in the profile, table fixed -> growing", "on top", "place %.0f (%.1f %%) -> %.0f (%.1f %%)",
 		place[armControl], percent[armControl], place[armOurs], percent[armOurs])
-	f.beside("longest chain", "-", "%s of %s resources -> %s of %s", table[armControl]["maxdep"], table[armControl]["count"], table[armOurs]["maxdep"], table[armOurs]["count"])
-	// The control has to show the function, or the profile is searched for the wrong name.
-	f.require("place of resource lookup in the MDS's profile", place[armOurs], fmt.Sprint("above ", profileTop), place[armOurs] > profileTop && percent[armControl] > 0)
-	growing := f.compare(0, "creates, table growing/fixed")
-	defer growing.judge()
-	return r.twoCreate(ctx, false, func(g gang) error {
-		g.stretch = 10
-		return r.longer(func() error { return r.switchedWrites(ctx, growing, fixed, g) })
-	})
+	f.beside("longest chain", "-", "%d of %d resources -> %d of %d", control.longest, control.entries, grown.longest, grown.entries)
+	return err
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -28,6 +29,8 @@ const (
 	listSlice  = 500 // entries
 	mdTasks    = 16
 	mdItems    = 4 // of a task in a slice
+	// inodeLoadMax is how many inodes a chain may have on average: those that fit into its first bucket, a cache line.
+	inodeLoadMax = 5
 )
 
 // tables is LU-7689: what idle mounts take, and whether tables of a server's size would be faster.
@@ -42,7 +45,7 @@ func (r *seedRun) tables(ctx context.Context) error {
 	f := r.found
 	md := f.about(tablesBar, "md, %d tasks, limited/unlimited", mdTasks)
 	spells := []spell{spellOf(func() error { return r.bothTables(ctx, func(m tablePair) error { return r.mdRounds(ctx, m, md) }) }, md)}
-	var table [2]map[string]string
+	var table [2]tableSize
 	folders := map[uint32]string{}
 	for _, stripes := range [...]uint32{0, 1, 4} {
 		folder, err := r.striped(ctx, stripes, r.files)
@@ -62,11 +65,15 @@ func (r *seedRun) tables(ctx context.Context) error {
 			})
 		}, cold, warm))
 	}
-	if err := r.settle(ctx, spells...); err != nil {
+	if err := r.decide(ctx, spells...); err != nil {
 		return err
 	}
-	f.beside("longest chain, unlimited and limited", "130 and 221", "%s and %s", table[armControl]["maxdep"], table[armOurs]["maxdep"])
-	f.beside("chains", "limited to 524,288", "%s and %s, for %s inodes", table[armControl]["cur"], table[armOurs]["cur"], table[armOurs]["count"])
+	ours, control := table[armOurs], table[armControl]
+	f.beside("longest chain, unlimited and limited", "130 and 221", "%d and %d", control.longest, ours.longest)
+	f.beside("chains", "limited to 524,288", "%d and %d, for %d inodes", control.chains, ours.chains, ours.entries)
+	if ours.chains > 0 { // A build with the race detector does not count them.
+		f.atMost("inodes per chain after a listing", ours.load(), inodeLoadMax)
+	}
 	return errors.Join(r.wholeListing(ctx, 0, "10 million in 25 min", folders[0]), r.wholeListing(ctx, 4, "10 million in 40 min", folders[4]))
 }
 
@@ -130,8 +137,8 @@ func (r *seedRun) idleMemory(ctx context.Context) error {
 	f, mount, process := r.found, (mounts-one)/(idleMounts-1), (processes-one)/(idleMounts-1)
 	f.beside("an idle mount, unlimited -> limited", "128 MiB -> 8 MB of table", "%.1f -> %.1f MiB with its process", large, one)
 	f.beside("10 idle mounts", "-", "%.1f MiB in one process, %.1f MiB in ten", mounts, processes)
-	f.require("MiB for a further idle mount", mount, fmt.Sprint("at most ", mountMiB), mount <= mountMiB)
-	f.require("MiB for a further client process", process, fmt.Sprint("at most ", processMiB), process <= processMiB)
+	f.atMost("MiB for a further idle mount", mount, mountMiB)
+	f.atMost("MiB for a further client process", process, processMiB)
 	return err
 }
 
@@ -156,15 +163,42 @@ func privateMiB(list []*process) (mib float64, err error) {
 	return mib, nil
 }
 
-// hashStats is the hash_stats of a table, by column.
-func hashStats(ctx context.Context, of *process, table string) (map[string]string, error) {
+// tableSize is a part of a table's hash_stats. What the table does not count is 0.
+type tableSize struct{ chains, entries, longest int }
+
+// load is the entries per chain.
+func (t tableSize) load() float64 { return float64(t.entries) / float64(max(t.chains, 1)) }
+
+// hashStats reads the hash_stats of a table. They may be a second old, or more on a slow host.
+func hashStats(ctx context.Context, of *process, table string) (size tableSize, err error) {
 	text, err := answerOf(ctx, of, func(p *param.Process) ([]param.Node, error) { return p.Get(table+".hash_stats", false) })
-	head, rest, _ := strings.Cut(text, "\n")
-	names, values, columns := strings.Fields(head), strings.Fields(rest), map[string]string{}
-	for i := range min(len(names), len(values)) {
-		columns[names[i]] = values[i]
+	if err != nil {
+		return size, err
 	}
-	return columns, err
+	head, rest, _ := strings.Cut(text, "\n")
+	names, values := strings.Fields(head), strings.Fields(rest)
+	for name, into := range map[string]*int{"cur": &size.chains, "count": &size.entries, "maxdep": &size.longest} {
+		i := slices.Index(names, name)
+		if i < 0 || i >= len(values) {
+			return size, fmt.Errorf("bench: %s.hash_stats has no column %s", table, name)
+		}
+		if values[i] == "-" {
+			continue
+		}
+		if *into, err = strconv.Atoi(values[i]); err != nil {
+			return size, fmt.Errorf("bench: %s of %s.hash_stats: %w", name, table, err)
+		}
+	}
+	return size, nil
+}
+
+// tableWith is hashStats, once they are recent enough to show a number of entries.
+func tableWith(ctx context.Context, of *process, table string, entries int) (size tableSize, err error) {
+	late := await(ctx, fmt.Sprint(entries, " entries in ", table), []*process{of}, func() bool {
+		size, err = hashStats(ctx, of, table)
+		return err != nil || size.entries >= entries
+	})
+	return size, errors.Join(late, err)
 }
 
 // striped makes a folder of empty files with so many objects each, and returns its name.

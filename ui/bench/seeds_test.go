@@ -64,6 +64,95 @@ func TestSeedHoldsOnlyIfAllDoes(t *testing.T) {
 	}
 }
 
+// addRounds adds rounds whose ratios are spread evenly around a middle, both in thousandths.
+func addRounds(c *comparison, rounds, middle, spread int64) {
+	for i := range rounds {
+		ours := middle - spread + 2*spread*i/max(rounds-1, 1)
+		c.add([2]piece{{count: ours, elapsed: time.Second}, {count: 1000, elapsed: time.Second}})
+	}
+	c.judge()
+}
+
+func TestRateFailsOnlyBelowItsBar(t *testing.T) {
+	for name, k := range map[string]struct {
+		bar                    float64
+		rounds, middle, spread int64
+		holds                  bool
+		verdict                seedVerdict
+	}{
+		"the control loses":                 {1, 51, 1060, 50, true, seedReproduced},
+		"the estimate alone is below":       {1, 51, 990, 90, true, seedInconclusive},
+		"the interval is wide":              {0.99, 51, 1000, 300, true, seedInconclusive},
+		"exactly the bar":                   {0.98, 51, 980, 0, true, seedInconclusive},
+		"the whole interval is below":       {0.99, 51, 960, 50, false, seedInconclusive},
+		"a gain that is claimed is missing": {1.05, 51, 1000, 50, false, seedNoCost},
+		"too few rounds to fail":            {0.99, 39, 960, 50, true, seedInconclusive},
+		"no round":                          {0.99, 0, 0, 0, true, seedInconclusive},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var r seedReport
+			addRounds(r.about(k.bar, "rate"), k.rounds, k.middle, k.spread)
+			r.conclude(0)
+			if r.Holds != k.holds || r.Verdict != k.verdict {
+				t.Errorf("want holds %v and %q:\n%v", k.holds, k.verdict, &r)
+			}
+		})
+	}
+}
+
+func TestCountDecidesWhateverTheRate(t *testing.T) {
+	for count, holds := range map[float64]bool{4: true, 4.1: false} {
+		var r seedReport
+		addRounds(r.about(1, "rate"), 51, 2000, 0)
+		r.atMost("count", count, 4)
+		r.conclude(0)
+		if r.Holds != holds {
+			t.Errorf("want holds %v:\n%v", holds, &r)
+		}
+	}
+}
+
+// TestLowRateIsConfirmed: after the deadline only a ratio below its bar gets further rounds.
+func TestLowRateIsConfirmed(t *testing.T) {
+	for name, k := range map[string]struct {
+		rounds, first, later int64 // of the first spell; the ratios in it and after it, in thousandths
+		wantRounds           int
+		holds                bool
+	}{
+		"no loss":              {10, 1000, 0, 10, true},
+		"a loss in few rounds": {10, 900, 900, 40, false},
+		"a loss in many":       {50, 900, 900, 100, false},
+		"a bad moment":         {10, 900, 1000, 20, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, c := pairing{minutes: 1}, new(seedReport).compare(0.98, "rate")
+			err := p.decide(t.Context(), spellOf(func() error {
+				if len(c.Rounds) == 0 {
+					addRounds(c, k.rounds, k.first, 10)
+				} else {
+					addRounds(c, 10, k.later, 10)
+				}
+				return nil
+			}, c))
+			if err != nil || c.Holds != k.holds || len(c.Rounds) != k.wantRounds {
+				t.Errorf("%v, %v; want holds %v after %d rounds", c, err, k.holds, k.wantRounds)
+			}
+		})
+	}
+}
+
+func TestRatioWithFewestRoundsIsNext(t *testing.T) {
+	var spells []spell
+	for _, rounds := range []int64{20, 5, 60} {
+		c := &comparison{Bar: 1}
+		addRounds(c, rounds, 1000, 500)
+		spells = append(spells, spellOf(nil, c))
+	}
+	if next := neediest(spells); next != 1 {
+		t.Errorf("spell %d is next", next)
+	}
+}
+
 func TestQuotaCondition(t *testing.T) {
 	for name, k := range map[string]struct {
 		first, rest, spread int64 // of the points' ratios, in thousandths
@@ -73,24 +162,22 @@ func TestQuotaCondition(t *testing.T) {
 		"no cost":                           {1000, 1000, 50, 51, true},
 		"a point is low within its limits":  {970, 995, 50, 51, true},
 		"a point is wholly below the bar":   {950, 1000, 50, 51, false},
-		"together at the bar, but not sure": {982, 982, 50, 51, false},
+		"together at the bar, but not sure": {982, 982, 50, 51, true},
+		"only together below the bar":       {970, 970, 50, 51, false},
 		"exactly the bar":                   {980, 980, 0, 51, true},
-		"too few rounds":                    {1000, 1000, 0, 3, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var r seedReport
+			var spells []spell
 			for point := range 10 {
-				c, middle := r.quotaPoint("creates", point), k.rest
+				c, middle := r.about(quotaBar, "point %d", point), k.rest
 				if point == 0 {
 					middle = k.first
 				}
-				for i := range k.rounds {
-					ours := middle - k.spread + 2*k.spread*i/(k.rounds-1)
-					c.add([2]piece{{count: ours, elapsed: time.Second}, {count: 1000, elapsed: time.Second}})
-				}
-				c.judge()
+				addRounds(c, k.rounds, middle, k.spread)
+				spells = append(spells, spellOf(nil, c))
 			}
-			r.poolQuotaPoints()
+			new(pairing).pooled(r.compare(quotaBar, "all points"), spells)
 			r.conclude(0)
 			if r.Holds != k.holds {
 				t.Errorf("want holds %v:\n%v", k.holds, &r)
@@ -169,12 +256,17 @@ func TestSeeds(t *testing.T) {
 		t.Fatal(err, &out)
 	}
 	for i, ticket := range []string{"LU-11164", "LU-7689", "LU-13239", "LU-3966", "COS"} {
-		if e := r.Experiments[i]; e.Ticket != ticket || e.Holds || e.Verdict != "inconclusive" || len(e.Table) == 0 { // So few rounds prove nothing.
+		if e := r.Experiments[i]; e.Ticket != ticket || e.Verdict != "inconclusive" || len(e.Table) == 0 { // So few rounds prove nothing.
 			t.Errorf("%s:\n%v", ticket, e)
 		}
 	}
 	if text := r.Experiments[2].String(); !strings.Contains(text, "2.00 -> 1.00") || strings.Count(text, "exactly 1  holds") != 3 {
 		t.Errorf("the puts of a create:\n%s", text)
+	}
+	for _, c := range r.Experiments[4].Conditions {
+		if !c.Holds {
+			t.Errorf("COS: %+v", c)
+		}
 	}
 	if e := r.Experiments[3]; !strings.HasSuffix(e.VerdictOf, "in the MDT, on/global lock") || e.Comparisons[0].Ratio <= 0 {
 		t.Errorf("the global lock:\n%v", e)
