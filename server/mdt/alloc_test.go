@@ -4,6 +4,7 @@ package mdt
 
 import (
 	"testing"
+	"time"
 
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
@@ -123,7 +124,8 @@ func TestSharingDoesNotAllocate(t *testing.T) {
 
 // TestDataHardlyAllocates: a request with the bytes of 48 files allocates nothing but what the store needs to keep them.
 func TestDataHardlyAllocates(t *testing.T) {
-	c := newCluster(t, onBolt(t))
+	// The count includes the commits. If a timer began them, their number would depend on how long the requests take.
+	c := newCluster(t, onBoltCommitting(t, time.Hour))
 	cl := c.client()
 	m, d := batchOf(cl, 48), newDirect(c, cl)
 	n := testing.AllocsPerRun(100, func() {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/changelog"
@@ -59,10 +60,16 @@ func (d *direct) do(op wire.Op, m rpc.Message) error {
 }
 
 // onBolt puts the cluster on a device of a local file system.
-func onBolt(b testing.TB) func(*cluster) {
+func onBolt(b testing.TB) func(*cluster) { return onBoltCommitting(b, 0) }
+
+// onBoltCommitting is onBolt with a commit interval; 0 is the default.
+func onBoltCommitting(b testing.TB, interval time.Duration) func(*cluster) {
 	return func(c *cluster) {
 		c.open = func() store.Device {
-			d, err := boltdev.Open(boltdev.Options{Dir: filepath.Join(b.TempDir(), "dev"), Specs: testSpecs(), Label: store.Label{FSName: testFS, Kind: store.KindMDT}})
+			d, err := boltdev.Open(boltdev.Options{
+				Dir: filepath.Join(b.TempDir(), "dev"), Specs: testSpecs(), Label: store.Label{FSName: testFS, Kind: store.KindMDT},
+				CommitInterval: interval,
+			})
 			if err != nil {
 				b.Fatal(err)
 			}
