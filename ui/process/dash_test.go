@@ -240,6 +240,9 @@ func TestThreeAgree(t *testing.T) {
 		if strings.HasSuffix(path, ".rpcs_in_flight") {
 			continue // A request in the background can begin and end between the two readings.
 		}
+		if strings.HasSuffix(path, ".txgs_alive") || strings.HasSuffix(path, ".overlay_bytes") {
+			continue // So can a transaction.
+		}
 		low, high := min(*a.Value, *b.Value), max(*a.Value, *b.Value)
 		if !slices.ContainsFunc(printed[path], func(v float64) bool { return v >= low && v <= high }) {
 			t.Errorf("%s: lctl %v, dashboard %v to %v", path, printed[path], low, high)
