@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strakefs/strake/fs/ldlm"
@@ -275,32 +276,34 @@ func (w *writer) Silent(context.Context)                  {}
 
 // TestPinnedLockIsKeptAlive pins a lock that is called back for several lock timeouts: nobody is evicted.
 func TestPinnedLockIsKeptAlive(t *testing.T) {
-	c := newCluster(t, time.Second)
-	a, b := c.join(newOwner(), nil), c.join(newOwner(), nil)
-	g, err := a.Acquire(t.Context(), &lockcache.Request{Res: inode(5), Mode: ldlm.PR, Bits: ldlm.Update})
-	if err != nil {
-		t.Fatal(err)
-	}
-	got := make(chan error, 1)
-	go func() {
-		h, err := b.Acquire(t.Context(), &lockcache.Request{Res: inode(5), Mode: ldlm.EX, Bits: ldlm.Update})
-		if err == nil {
-			b.Unpin(h.Handle)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, time.Second)
+		a, b := c.join(newOwner(), nil), c.join(newOwner(), nil)
+		g, err := a.Acquire(t.Context(), &lockcache.Request{Res: inode(5), Mode: ldlm.PR, Bits: ldlm.Update})
+		if err != nil {
+			t.Fatal(err)
 		}
-		got <- err
-	}()
-	select {
-	case err := <-got:
-		t.Fatalf("granted while the other is pinned: %v", err)
-	case <-time.After(2500 * time.Millisecond):
-	}
-	a.Unpin(g.Handle)
-	if err := <-got; err != nil {
-		t.Error(err)
-	}
-	if n := c.evicted.Load(); n != 0 {
-		t.Errorf("%d evictions", n)
-	}
+		got := make(chan error, 1)
+		go func() {
+			h, err := b.Acquire(t.Context(), &lockcache.Request{Res: inode(5), Mode: ldlm.EX, Bits: ldlm.Update})
+			if err == nil {
+				b.Unpin(h.Handle)
+			}
+			got <- err
+		}()
+		select {
+		case err := <-got:
+			t.Fatalf("granted while the other is pinned: %v", err)
+		case <-time.After(2500 * time.Millisecond):
+		}
+		a.Unpin(g.Handle)
+		if err := <-got; err != nil {
+			t.Error(err)
+		}
+		if n := c.evicted.Load(); n != 0 {
+			t.Errorf("%d evictions", n)
+		}
+	})
 }
 
 // TestFlockBetweenNodes has two applications wait for each other's flock in turn.
@@ -362,88 +365,94 @@ func (o *stuck) Lost() { o.lost.Add(1) }
 // TestEvictedClientRecovers has a client that does not give a lock back: it is evicted, the other one gets the lock, and
 // the evicted one goes on with new locks.
 func TestEvictedClientRecovers(t *testing.T) {
-	c := newCluster(t, time.Second)
-	reg := stats.NewRegistry()
-	o := &stuck{}
-	a := c.join(o, func(o *lockcache.Options) { o.Stats = reg })
-	b := c.join(quiet{}, nil)
-	if err := reg.Walk("ldlm.namespaces.*.prolong_max", func(e stats.Entry) error { return e.Set("1") }); err != nil {
-		t.Fatal(err)
-	}
-	r := &lockcache.Request{Res: inode(5), Mode: ldlm.EX, Bits: ldlm.Update}
-	g, err := a.Acquire(t.Context(), r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	a.Unpin(g.Handle)
-	for i, n := range []*node{b, a, a} {
-		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
-		g, err := n.Acquire(ctx, r)
-		cancel()
-		if i == 1 && errors.Is(err, status.IO) {
-			continue // the request that finds out
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, time.Second)
+		reg := stats.NewRegistry()
+		o := &stuck{}
+		a := c.join(o, func(o *lockcache.Options) { o.Stats = reg })
+		b := c.join(quiet{}, nil)
+		if err := reg.Walk("ldlm.namespaces.*.prolong_max", func(e stats.Entry) error { return e.Set("1") }); err != nil {
+			t.Fatal(err)
 		}
+		r := &lockcache.Request{Res: inode(5), Mode: ldlm.EX, Bits: ldlm.Update}
+		g, err := a.Acquire(t.Context(), r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.Unpin(g.Handle)
-	}
-	if e, l := c.evicted.Load(), o.lost.Load(); e != 1 || l != 1 {
-		t.Errorf("%d evictions, lost %d times", e, l)
-	}
+		a.Unpin(g.Handle)
+		for i, n := range []*node{b, a, a} {
+			ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+			g, err := n.Acquire(ctx, r)
+			cancel()
+			if i == 1 && errors.Is(err, status.IO) {
+				continue // the request that finds out
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			n.Unpin(g.Handle)
+		}
+		if e, l := c.evicted.Load(), o.lost.Load(); e != 1 || l != 1 {
+			t.Errorf("%d evictions, lost %d times", e, l)
+		}
+	})
 }
 
 // The holder pins a called-back lock for longer than both its own cap and the server's allow.
 func TestHolderThatIsKeptWaitingIsNotEvicted(t *testing.T) {
-	const timeout = time.Second
-	c := newCluster(t, timeout)
-	holder := c.join(quiet{}, func(o *lockcache.Options) { o.KeptWaiting = func() bool { return true } })
-	r := &lockcache.Request{Res: inode(5), Mode: ldlm.EX, Bits: ldlm.Update}
-	held, err := holder.Acquire(t.Context(), r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	time.AfterFunc((lockcache.DefaultProlongMax+2)*timeout, func() { holder.Unpin(held.Handle) })
-	other := c.join(quiet{}, nil)
-	granted, err := other.Acquire(t.Context(), r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	other.Unpin(granted.Handle)
-	if n := c.evicted.Load(); n != 0 {
-		t.Errorf("%d evictions", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = time.Second
+		c := newCluster(t, timeout)
+		holder := c.join(quiet{}, func(o *lockcache.Options) { o.KeptWaiting = func() bool { return true } })
+		r := &lockcache.Request{Res: inode(5), Mode: ldlm.EX, Bits: ldlm.Update}
+		held, err := holder.Acquire(t.Context(), r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc((lockcache.DefaultProlongMax+2)*timeout, func() { holder.Unpin(held.Handle) })
+		other := c.join(quiet{}, nil)
+		granted, err := other.Acquire(t.Context(), r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		other.Unpin(granted.Handle)
+		if n := c.evicted.Load(); n != 0 {
+			t.Errorf("%d evictions", n)
+		}
+	})
 }
 
 // TestPinnedWhileWaitingElsewhere has a holder of a called-back lock wait at another target, for longer than the lock
 // timeout of both: nobody is evicted, everybody gets what he wants.
 func TestPinnedWhileWaitingElsewhere(t *testing.T) {
-	here, there := newCluster(t, time.Second), newCluster(t, time.Second)
-	r := &lockcache.Request{Res: inode(5), Mode: ldlm.EX, Bits: ldlm.Update}
-	acquire := func(n *node) ldlm.Handle {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		defer cancel()
-		g, err := n.Acquire(ctx, r)
-		if err != nil {
-			t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		here, there := newCluster(t, time.Second), newCluster(t, time.Second)
+		r := &lockcache.Request{Res: inode(5), Mode: ldlm.EX, Bits: ldlm.Update}
+		acquire := func(n *node) ldlm.Handle {
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			defer cancel()
+			g, err := n.Acquire(ctx, r)
+			if err != nil {
+				t.Error(err)
+			}
+			return g.Handle
 		}
-		return g.Handle
-	}
-	a1, a2 := here.join(quiet{}, nil), there.join(quiet{}, nil)
-	b2, c1 := there.join(quiet{}, nil), here.join(quiet{}, nil)
-	busy := acquire(b2)
-	first := acquire(a1)
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		h := acquire(a2) // waits for b2, with first pinned
-		a2.Unpin(h)
-		a1.Unpin(first)
+		a1, a2 := here.join(quiet{}, nil), there.join(quiet{}, nil)
+		b2, c1 := there.join(quiet{}, nil), here.join(quiet{}, nil)
+		busy := acquire(b2)
+		first := acquire(a1)
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			h := acquire(a2) // waits for b2, with first pinned
+			a2.Unpin(h)
+			a1.Unpin(first)
+		})
+		wg.Go(func() { c1.Unpin(acquire(c1)) }) // calls first back
+		<-time.After(2500 * time.Millisecond)
+		b2.Unpin(busy)
+		wg.Wait()
+		if n := here.evicted.Load() + there.evicted.Load(); n != 0 {
+			t.Errorf("%d evictions", n)
+		}
 	})
-	wg.Go(func() { c1.Unpin(acquire(c1)) }) // calls first back
-	<-time.After(2500 * time.Millisecond)
-	b2.Unpin(busy)
-	wg.Wait()
-	if n := here.evicted.Load() + there.evicted.Load(); n != 0 {
-		t.Errorf("%d evictions", n)
-	}
 }
