@@ -120,8 +120,9 @@ func (a *Allocation) Release() {
 	if a == nil {
 		return
 	}
-	if !a.filled {
+	if !a.filled && len(a.stripes) > 0 {
 		a.giveBack(0)
+		a.set.notify()
 	}
 	for _, s := range a.stripes {
 		a.set.find(s.OST).reserved.Add(-1) // None is removed while it has such objects.
@@ -138,7 +139,8 @@ func (a *Allocation) Cancel() {
 	}
 }
 
-// giveBack gives back all stripes from number from on.
+// giveBack gives back all stripes from number from on. It wakes no allocation: one whose attempt has failed would wake itself,
+// and spin until the OST has made objects.
 func (a *Allocation) giveBack(from int) {
 	for _, s := range a.stripes[from:] {
 		if o := a.set.find(s.OST); o != nil {

@@ -64,7 +64,6 @@ func (o *OSP) putBack(id uint64) {
 	o.mu.Lock()
 	o.freed = append(o.freed, id)
 	o.mu.Unlock()
-	o.set.notify()
 }
 
 // require has the OST make objects until n are ready at once.
