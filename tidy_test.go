@@ -39,6 +39,9 @@ var floors = map[string]place{
 	"internal/fusermount": {floor: 0}, "internal/crc32c": {floor: 0}, "internal/fair": {floor: 0},
 	"internal/limit": {floor: 1}, "server/internal/throttle": {floor: 1, beside: []string{"internal/limit"}},
 	"internal/account": {floor: 1}, "internal/alert": {floor: 1}, "internal/maintenance": {floor: 1},
+	"internal/longlock": {floor: 0}, "internal/simnet": {floor: 0}, "internal/simdisk": {floor: 0},
+	// The model shares no code with the product: on floor 0 it can import none.
+	"server/internal/sim/model": {floor: 0}, "server/internal/sim": {floor: 7},
 	"internal/phrase": {floor: 0}, "internal/health": {floor: 5},
 	"internal/admin":      {floor: 0, beside: []string{"fs/fid", "fs/status"}},
 	"internal/atomicfile": {floor: 0}, "internal/disks": {floor: 0, beside: []string{"internal/atomicfile"}},

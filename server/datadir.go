@@ -75,6 +75,7 @@ type devices struct {
 	stats      *stats.Registry
 	failPoints *failpoint.Set // may be nil
 	fails      fails
+	simulate   func(*boltdev.Options) // Machine.Device
 
 	mu       sync.Mutex
 	upgraded []string // the directories whose format this start has changed; guarded by mu
@@ -134,6 +135,9 @@ func (d *devices) options(dir string, kind store.TargetKind, specs []store.Spec)
 		Label: store.Label{FSName: d.config.FSName, Kind: kind, Index: -1, UUID: hex.EncodeToString(uuid[:])},
 	}
 	d.failDevice(&o)
+	if d.simulate != nil {
+		d.simulate(&o)
+	}
 	return o
 }
 

@@ -14,6 +14,9 @@ import (
 // idOf names the file system that a directory is on, alike in all processes and containers of a host and unlike on any other host. It
 // returns 0 if the directory cannot be examined.
 func (h *hostDisks) idOf(dir string) uint64 {
+	if h.simulatedID != nil {
+		return h.simulatedID(dir)
+	}
 	var st unix.Stat_t
 	if unix.Stat(dir, &st) != nil {
 		return 0

@@ -4,6 +4,6 @@ import "os"
 
 // AsAnotherProcess makes the MGS take a node for one of another process.
 func AsAnotherProcess(o Options) Options {
-	o.pid = os.Getppid()
+	o.Machine.PID = os.Getppid()
 	return o
 }

@@ -32,6 +32,8 @@ type hostDisks struct {
 	// stateDir is Options.StateDir.
 	stateDir  string
 	processID string
+	// simulatedID is Machine.DiskID.
+	simulatedID func(dir string) uint64
 	// soundDirs returns the data directories that may be touched.
 	soundDirs func() []string
 	log       *slog.Logger

@@ -18,6 +18,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/internal/redundancy"
 	"github.com/strakefs/strake/server/authority"
@@ -39,14 +40,20 @@ type trust struct {
 	authority atomic.Pointer[authority.Authority] // nil but while the MGS is here
 
 	// asking is held shared during a request to the leader, which a new connection for new keys would cut off.
-	asking sync.RWMutex
+	asking longlock.RWMutex
 
 	secretMu sync.Mutex
 	secret   []byte // what home issues its own credentials with; guarded by secretMu
 }
 
-// network makes the process's network.
-func (t *trust) network(c *config.Config) *rpc.Network {
+// network makes the process's network. simulated is Machine.Network.
+func (t *trust) network(c *config.Config, simulated rpc.Transport) *rpc.Network {
+	if simulated != nil {
+		if c.Insecure == config.InsecureOff {
+			panic("server: a simulated network has no TLS, and needs Config.Insecure")
+		}
+		return rpc.NewNetworkOver(simulated)
+	}
 	if c.Insecure != config.InsecureOff {
 		return rpc.NewNetwork()
 	}

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
@@ -24,7 +24,7 @@ type loneMDT struct {
 	startHangs atomic.Bool
 
 	// turn is held by whoever stops or starts it.
-	turn     sync.Mutex
+	turn     longlock.Mutex
 	founding bool   // a group is taking its device over; guarded by turn
 	fsUUID   string // of the last start; guarded by turn
 }

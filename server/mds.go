@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/authority"
 	"github.com/strakefs/strake/server/internal/rebuild"
 	"github.com/strakefs/strake/server/internal/replica"
@@ -43,7 +44,7 @@ type mds struct {
 	name        string
 	dev         *boltdev.Device
 	authority   *authority.Authority // nil, as mgs is, where the MGS is in another process
-	rotation    sync.Mutex           // held during an order about keys
+	rotation    longlock.Mutex       // held during an order about keys
 	mgs         *mgs.MGS
 	link        *mgsLink
 	objects     *osp.Set
@@ -62,7 +63,7 @@ type mds struct {
 	// starting is the goroutine that starts a leader's MDT, which is left running if the disk hangs.
 	starting sync.WaitGroup
 
-	applyMu sync.Mutex // held while a configuration is applied: one after the other
+	applyMu longlock.Mutex // held while a configuration is applied: one after the other
 }
 
 func mdsSpecs() (specs []store.Spec, at mdsTables) {

@@ -20,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/replica"
@@ -45,8 +46,8 @@ type Options struct {
 	StateDir string
 	// AdminJobs gets the runners of drain, rebalance, compaction and backup. If it is nil, only their parameters reach them.
 	AdminJobs *admin.Jobs
-
-	pid int // lets a test pose as another process
+	// Machine is zero, except in a simulation.
+	Machine Machine
 }
 
 // Node is one process's targets.
@@ -75,7 +76,7 @@ type Node struct {
 
 	// replica is what group returns. It is replaced, under replicaTurn, with a disk that hangs.
 	replica     atomic.Pointer[replica.Group]
-	replicaTurn sync.Mutex
+	replicaTurn longlock.Mutex
 	// replicaUnavailable is why the node has started without the disk of its replica, or nil.
 	replicaUnavailable error
 	replicaHasHung     atomic.Bool // an MDT was left behind with requests that wait for its disk
@@ -113,10 +114,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 func newNode(o Options) *Node {
 	var id [8]byte
 	rand.Read(id[:])
-	host, err := os.Hostname()
-	if err != nil {
-		host = "unknown"
-	}
+	host := o.Machine.hostname()
 	if o.AdminJobs == nil {
 		o.AdminJobs = new(admin.Jobs)
 	}
@@ -124,20 +122,24 @@ func newNode(o Options) *Node {
 		o:       o,
 		log:     o.Log,
 		events:  &targetEvents{log: o.Log, stats: o.Stats},
-		server:  fmt.Sprintf("%s (pid %d)", host, cmp.Or(o.pid, os.Getpid())),
+		server:  fmt.Sprintf("%s (pid %d)", host, cmp.Or(o.Machine.PID, os.Getpid())),
 		started: make(chan struct{}),
 		failed:  make(chan error, 1),
 		targets: make(map[string]rpc.Target),
 	}
 	c := &n.o.Config
 	n.lifetime.begin()
-	n.net = n.trust.network(c)
+	n.net = n.trust.network(c, o.Machine.Network)
 	n.ports = &ports{config: c, net: n.net, id: hex.EncodeToString(id[:]), log: o.Log}
 	n.nodemaps.guard = nodemap.NewGuard()
-	n.disks = &hostDisks{config: c, stateDir: o.StateDir, processID: n.ports.id, soundDirs: n.SoundDirs, log: o.Log}
-	n.devices = &devices{config: c, log: o.Log, stats: o.Stats, failPoints: o.FailPoints}
+	n.disks = &hostDisks{config: c, stateDir: o.StateDir, processID: n.ports.id, simulatedID: o.Machine.DiskID,
+		soundDirs: n.SoundDirs, log: o.Log}
+	n.devices = &devices{config: c, log: o.Log, stats: o.Stats, failPoints: o.FailPoints, simulate: o.Machine.Device}
 	n.backups = n.newBackups()
-	total := memory(o.Log)
+	total := o.Machine.MemoryBytes
+	if total == 0 {
+		total = memory(o.Log)
+	}
 	n.locks, n.objects = lockd.NewShared(total), target.NewBudget(total)
 	if o.Stats != nil {
 		n.locks.Register(o.Stats)
@@ -206,7 +208,9 @@ func (n *Node) start(ctx context.Context) error {
 	if n.replicaUnavailable == replica.ErrHungAtStart {
 		n.lifetime.wait.Go(n.startReplicaLater)
 	}
-	n.lifetime.wait.Go(n.memoryLoop)
+	if n.o.Machine.MemoryBytes == 0 {
+		n.lifetime.wait.Go(n.memoryLoop)
+	}
 	n.lifetime.wait.Go(n.sweepJobs)
 	if n.o.Config.MDTs() > 0 {
 		n.backups.start(n.o.AdminJobs, n.FirstTarget(), n.o.Config.Targets[0].Dir, n.replicaUnavailable == nil)

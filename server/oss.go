@@ -163,8 +163,7 @@ func (set *ostSet) registerWithin(o *oss, patience time.Duration) error {
 	o.ost, err = ost.New(o.lifetime.ctx, ost.Options{
 		Name: o.name, FSName: label.FSName, Device: o.dev, Log: set.log, Stats: set.stats,
 		Locks: lockd.Options{Shared: set.locks}, Memory: set.memory, DiskLimit: set.diskLimit, FailPoints: set.failPoints,
-		Near:     set.failPoints == nil, // Reads that are to fail have to come here.
-		AwaitMDT: true, Guard: set.guard, Index: o.index,
+		Near: set.near, AwaitMDT: true, Guard: set.guard, Index: o.index,
 		Transport: set.net, AddressesOf: set.addressesOf, Neighbour: set.neighbour,
 		Noticed: set.link.noticed, SwitchAccounting: set.config.SwitchAccounting,
 	})

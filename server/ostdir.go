@@ -14,6 +14,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
@@ -26,7 +27,7 @@ type ostDir struct {
 	dir    string
 	online atomic.Pointer[oss] // nil unless it serves
 	// turn is held by whoever starts or stops the OST.
-	turn sync.Mutex
+	turn longlock.Mutex
 
 	mu    sync.Mutex
 	state ostDirState // guarded by mu

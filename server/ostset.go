@@ -43,6 +43,8 @@ type ostSet struct {
 	diskLimit  *ost.DiskLimit
 	guard      *nodemap.Guard
 	failPoints *failpoint.Set
+	// near lets clients of this host read object files directly. Reads that are to fail, or to cross a simulated network, may not.
+	near bool
 
 	// serve offers a target to requests, or with nil withdraws it. cut closes the connections that have passed a gate.
 	serve func(name string, t rpc.Target)
@@ -65,6 +67,7 @@ func (n *Node) newOSTSet(domain string) *ostSet {
 		lifetime: &n.lifetime, started: n.started,
 		disks: n.disks, devices: n.devices, trust: &n.trust, net: n.net,
 		locks: n.locks, memory: n.objects, guard: n.nodemaps.guard, failPoints: n.o.FailPoints,
+		near:  n.o.FailPoints == nil && n.o.Machine.Network == nil,
 		serve: n.serve, cut: n.rpc.Cut, shareSpace: n.shareSpace, newScrubber: n.newScrubber,
 		opened: map[string]*oss{}, diskLimit: ost.NewDiskLimit(),
 	}

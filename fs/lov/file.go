@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/permit"
+	"github.com/strakefs/strake/internal/longlock"
 )
 
 // Owner is whom a file's space is charged to.
@@ -48,8 +49,8 @@ type File struct {
 	failover failover
 	writes   rangeLock
 
-	objMu sync.Mutex // held while objects are made
-	owner Owner      // guarded by objMu
+	objMu longlock.Mutex // held while objects are made
+	owner Owner          // guarded by objMu
 	viewParts
 
 	mu     sync.Mutex

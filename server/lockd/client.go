@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/longlock"
 )
 
 // Peer is a client's control connection; *rpc.Conn is one.
@@ -34,14 +35,14 @@ type Client struct {
 	name string
 
 	// gate is held shared by an enqueue that runs outside of Serve, and whole by Gone.
-	gate     sync.RWMutex
+	gate     longlock.RWMutex
 	gone     atomic.Bool // set with gate held whole
 	recalled atomic.Bool // a lock of it was called back since this was last looked at
 	evicting atomic.Bool
 	batches  atomic.Bool // it takes blocking ASTs in batches
 
 	// convertMu is held across CONVERT, so that a lock does not change under it.
-	convertMu sync.Mutex
+	convertMu longlock.Mutex
 	// placeMu is held across placeWaits, so that the last call has the last word.
 	placeMu sync.Mutex
 

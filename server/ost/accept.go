@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/store"
@@ -30,7 +31,7 @@ const (
 // offer has the outdated objects on which the MDT has yet to decide. Safe for concurrent use.
 type offer struct {
 	// turn is held by the command that runs. It is taken before mu.
-	turn sync.Mutex
+	turn longlock.Mutex
 	// progress grows while the MDT compares copies, which can take longer than offerWait.
 	progress atomic.Uint64
 

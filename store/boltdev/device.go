@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/store"
 	bolt "go.etcd.io/bbolt"
 )
@@ -66,13 +67,13 @@ type Device struct {
 
 	tail atomic.Pointer[tail] // of the backup or compaction that runs; nil without
 
-	tellMu      sync.Mutex // keeps the calls of fns in order
-	compactMu   sync.Mutex // held for the whole of a compaction
-	writeMu     sync.Mutex // held by who writes the database, and while it is replaced
-	nameMu      sync.Mutex // held, after writeMu, while file changes and takes the database's name
-	writeFailed bool       // the database may show what is not on disk; guarded by writeMu
-	repeated    bool       // both meta pages have the same records; guarded by writeMu
-	copy        metaCopy   // guarded by writeMu
+	tellMu      sync.Mutex     // keeps the calls of fns in order
+	compactMu   longlock.Mutex // held for the whole of a compaction
+	writeMu     longlock.Mutex // held by who writes the database, and while it is replaced
+	nameMu      sync.Mutex     // held, after writeMu, while file changes and takes the database's name
+	writeFailed bool           // the database may show what is not on disk; guarded by writeMu
+	repeated    bool           // both meta pages have the same records; guarded by writeMu
+	copy        metaCopy       // guarded by writeMu
 
 	converting chan struct{}  // capacity 1: full while the device compacts itself
 	background sync.WaitGroup // that compaction, and the closing of replaced databases

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/internal/longlock"
 	"golang.org/x/sys/unix"
 )
 
@@ -15,7 +16,7 @@ type file struct {
 	fd      int
 	dirty   atomic.Bool // in objects.dirty; changes with it, under objects.mu
 	removed atomic.Bool
-	syncMu  sync.Mutex // see objects.sync
+	syncMu  longlock.Mutex // see objects.sync
 
 	uses int           // guarded by fileCache.mu
 	idle *list.Element // in fileCache.idle while uses is 0; guarded by fileCache.mu

@@ -261,7 +261,7 @@ func (h *handle) Sync() error {
 		if err := h.o.d.fault("sync"); err != nil {
 			return err
 		}
-		return unix.Fdatasync(h.f.fd)
+		return h.o.d.o.disk().Fdatasync(h.f.fd)
 	})
 	// The folder stays marked: other objects of it may have been made meanwhile.
 	if err == nil && dirty {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/store"
 	"golang.org/x/sys/unix"
 )
@@ -41,9 +42,9 @@ type objects struct {
 	// noStreams says that the host has refused RWF_DONTCACHE.
 	noStreams atomic.Bool
 
-	dirSyncMu [folders]sync.Mutex // by a directory's index; see sync
+	dirSyncMu [folders]longlock.Mutex // by a directory's index; see sync
 
-	flushMu sync.Mutex // held over one flush: who comes meanwhile waits, and has then little to do
+	flushMu longlock.Mutex // held over one flush: who comes meanwhile waits, and has then little to do
 	// inherited says that an earlier process may have left changes in the host's page cache that nobody here knows of: the
 	// first flush takes the whole file system. guarded by flushMu
 	inherited bool
@@ -343,7 +344,7 @@ func (o *objects) Flush(ctx context.Context) error {
 		err = o.flushFiles(dirty, dirs)
 	} else if err == nil {
 		o.d.stats.syncfs.Inc()
-		syncfs := func() error { return unix.Syncfs(int(o.root.Fd())) }
+		syncfs := func() error { return o.d.o.disk().Syncfs(int(o.root.Fd())) }
 		if len(dirty)+len(dirs) == 0 {
 			err = pastOldError(syncfs)
 		} else {
@@ -374,7 +375,7 @@ func (o *objects) flushFiles(dirty map[fid.ObjectID]bool, dirs map[folder]bool) 
 		if err != nil {
 			return err
 		}
-		err = o.sync(&f.syncMu, id, func() error { return unix.Fdatasync(f.fd) })
+		err = o.sync(&f.syncMu, id, func() error { return o.d.o.disk().Fdatasync(f.fd) })
 		o.files.put(f)
 		if err != nil {
 			return err
@@ -406,7 +407,7 @@ func (o *objects) flushInherited() error {
 
 // sync runs a system call that reports the write errors of a descriptor, and stops the device if it fails. The kernel reports each error
 // once, to whichever call comes first. So the calls on one descriptor take turns by mu, and none succeeds after another has failed.
-func (o *objects) sync(mu *sync.Mutex, what fmt.Stringer, call func() error) error {
+func (o *objects) sync(mu *longlock.Mutex, what fmt.Stringer, call func() error) error {
 	mu.Lock()
 	defer mu.Unlock()
 	if o.d.Err() == nil {

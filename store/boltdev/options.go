@@ -75,6 +75,8 @@ type Options struct {
 	// Hold, if set, reports whether a txg is to stay open until it is full, whoever waits for it; it is called with the device's lock
 	// held. For fail points.
 	Hold func() bool
+	// Disk is nil, except in a simulation.
+	Disk Disk
 
 	dir      *dataDir         // Dir, once it is open
 	journals *spilledJournals // nil unless ReadOnly

@@ -22,6 +22,7 @@ const (
 // since.
 type space struct {
 	dir     string
+	disk    Disk
 	reserve int64
 	// objects says that the device is an OST's, whose room is for objects. They cannot use free pages of the database.
 	objects bool
@@ -52,6 +53,7 @@ func (h *held) bytes() int64 { return h.aheadBytes.Load() + h.fileBytes.Load() }
 
 func (s *space) init(o Options, kind store.TargetKind) error {
 	s.dir, s.reserve, s.objects = o.Dir, o.Reserve, kind == store.KindOST
+	s.disk = o.disk()
 	_, err := s.refresh()
 	return err
 }
@@ -62,7 +64,7 @@ func (s *space) refresh() (store.Statfs, error) {
 	defer s.refreshMu.Unlock()
 	before := s.taken.Load()
 	var st unix.Statfs_t
-	if err := unix.Statfs(s.dir, &st); err != nil {
+	if err := s.disk.Statfs(s.dir, &st); err != nil {
 		return store.Statfs{}, fmt.Errorf("boltdev: statfs %s: %w", s.dir, err)
 	}
 	size := uint64(st.Frsize)

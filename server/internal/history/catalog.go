@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/store"
 )
 
@@ -159,7 +160,7 @@ type Catalog struct {
 	Tables Tables
 
 	// cut is held shared from the decision what a transaction must retain until its publish.
-	cut  sync.RWMutex
+	cut  longlock.RWMutex
 	list atomic.Pointer[List] // replaced with cut held
 	// unloaded is the list before Load.
 	unloaded List

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 )
@@ -16,7 +17,7 @@ import (
 // does not delay a failover.
 type TrashBook struct {
 	// scanMu keeps the scan of a slice apart from publishing, so that each change is counted by exactly one of the two.
-	scanMu  sync.RWMutex
+	scanMu  longlock.RWMutex
 	scanned []byte // the keys below it are counted; guarded by scanMu
 	whole   atomic.Bool
 

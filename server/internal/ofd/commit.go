@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/store"
 )
 
@@ -37,8 +37,8 @@ type Committer struct {
 	metrics  *metrics
 	log      *slog.Logger
 
-	written atomic.Int64 // bytes, since the last commit began
-	mu      sync.Mutex   // held over one commit
+	written atomic.Int64   // bytes, since the last commit began
+	mu      longlock.Mutex // held over one commit
 }
 
 // Run commits Options.CommitEvery after the first change, or at once if somebody waits. It returns when the OFD's lifetime

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/store"
 )
 
@@ -28,9 +29,9 @@ type Groups struct {
 // group is the objects of one MDT.
 type group struct {
 	id    uint32
-	mu    sync.Mutex    // held while objects are created, or orphans destroyed
-	last  atomic.Uint64 // the last id that was created, and is on disk
-	fresh atomic.Uint64 // ids in (fresh, last] may be written without a mark
+	mu    longlock.Mutex // held while objects are created, or orphans destroyed
+	last  atomic.Uint64  // the last id that was created, and is on disk
+	fresh atomic.Uint64  // ids in (fresh, last] may be written without a mark
 }
 
 // get returns a group. An unknown one has no objects.

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/store"
 )
 
@@ -26,7 +27,7 @@ type Object struct {
 	id fid.ObjectID
 	// io orders what is done to the file. Reads and writes share it. Truncate, punch, fallocate, destroy and the removal of
 	// the mark hold it exclusively.
-	io sync.RWMutex
+	io longlock.RWMutex
 	// loaded says that file is open and the state is known. It is set with mu held, and cleared by whoever closes file.
 	loaded atomic.Bool
 	// writable says that the object's mark or its fresh range is on disk. It is cleared with io held exclusively.
@@ -42,7 +43,7 @@ type Object struct {
 	// noDigest says that the file is known to have no digest.
 	noDigest atomic.Bool
 	// digestMu is held while the digest is made, checked or removed.
-	digestMu sync.Mutex
+	digestMu longlock.Mutex
 
 	mu         sync.Mutex
 	known      bool         // size, rec and writable are set; guarded by mu, and constant while there is no reference

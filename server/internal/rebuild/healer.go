@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/osp"
@@ -65,7 +66,7 @@ type Healer struct {
 
 	incoming incoming
 	// settling is held shared while a file settles, and exclusively while none may.
-	settling sync.RWMutex
+	settling longlock.RWMutex
 
 	refreshes atomic.Uint64 // counts the views that refresh has begun
 

@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -33,7 +34,7 @@ type link struct {
 	downBefore atomic.Int64
 	downStored *time.Duration
 
-	commitMu  sync.Mutex
+	commitMu  longlock.Mutex
 	commits   atomic.Uint64 // that were sent
 	commitErr error         // of the last one; guarded by commitMu
 

@@ -66,7 +66,7 @@ func (d *groupDisk) create(specs []store.Spec, interval time.Duration) {
 		o := &d.newHost().o
 		o.Device.Specs, o.Device.CommitInterval, o.Device.Label.Replica = specs, interval, i+1
 		o.tick, o.segmentBytes, o.deliver = time.Hour, 1<<20, d.deliver
-		o.now = func() bootTime { return bootTime(d.raftTerm.Load()) * waitOutTicks * time.Hour }
+		o.Uptime = func() bootTime { return bootTime(d.raftTerm.Load()) * waitOutTicks * time.Hour }
 		s.Members = append(s.Members, member{ID: i + 1, Name: o.Name, Addresses: o.Addresses, Voter: true})
 	}
 	for i, h := range d.hosts {

@@ -38,7 +38,7 @@ func (n *node) followLocked(lead memberID) {
 	}
 	n.lead = lead
 	if lead == n.id {
-		l := &leadership{o: n.o, term: n.term, elected: n.o.now()}
+		l := &leadership{o: n.o, term: n.term, elected: n.o.Uptime()}
 		l.ctx, l.end = context.WithCancel(n.ctx)
 		n.leading = l
 		n.raft.ReadIndex(l.request())
@@ -76,7 +76,7 @@ func (n *node) tickLoop() {
 				n.disk.ticks++
 			}
 			n.clock.set(n.agreedTimeLocked())
-			n.storage.forget(n.o.now() - silentTicks*n.o.tick)
+			n.storage.forget(n.o.Uptime() - silentTicks*n.o.tick)
 			n.vetLocked()
 			if n.vetted {
 				n.tickLocked(count%renewTicks == 0)

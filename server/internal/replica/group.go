@@ -20,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/internal/raftlog"
 	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
@@ -73,9 +74,11 @@ type Options struct {
 	Log         *slog.Logger
 	// Stats may be nil.
 	Stats *stats.Registry
+	// Hostname and Uptime replace the host's name and its boot clock, if they are set.
+	Hostname string
+	Uptime   func() time.Duration
 
 	absoluteDir string // Device.Dir, for other hosts to show
-	hostname    string
 	instance    uint32
 	keyStage    *atomic.Uint32
 
@@ -83,7 +86,6 @@ type Options struct {
 	tick         time.Duration
 	segmentBytes int64
 	format       uint64
-	now          func() bootTime
 	skew         func() time.Duration // is added to the wall clock
 	probe        func() error
 	beforeWrite  func() error // of the log
@@ -116,16 +118,16 @@ type Group struct {
 	life       context.Context // ends with Close
 	endLife    context.CancelFunc
 	wait       sync.WaitGroup
-	lifeMu     sync.Mutex // held while the replica is started or stopped
-	activation            // replaced under lifeMu, when the last one is done
+	lifeMu     longlock.Mutex // held while the replica is started or stopped
+	activation                // replaced under lifeMu, when the last one is done
 
 	// The Group's goroutine takes these when it can act on them.
 	handOvers chan handOver
 	foundings chan order
 	forces    chan order
 
-	tellMu   sync.Mutex // held during Service.Changed
-	saveMu   sync.Mutex // held while the identity is written
+	tellMu   longlock.Mutex // held during Service.Changed
+	saveMu   sync.Mutex     // held while the identity is written
 	mu       sync.Mutex
 	id       identity           // guarded by mu
 	offline  error              // guarded by mu
@@ -137,11 +139,13 @@ func Open(o Options) (*Group, error) {
 	o.tick, o.segmentBytes = cmp.Or(o.tick, defaultTick), cmp.Or(o.segmentBytes, defaultSegmentBytes)
 	o.format = cmp.Or(o.format, Format)
 	o.absoluteDir = disks.Absolute(o.Device.Dir)
-	o.hostname, _ = os.Hostname() // Without it, the replica is found by its node name.
+	if o.Hostname == "" {
+		o.Hostname, _ = os.Hostname() // Without it, the replica is found by its node name.
+	}
 	o.keyStage = new(atomic.Uint32)
 	o.instance = rand.Uint32() | 1
-	if o.now == nil {
-		o.now = bootClock
+	if o.Uptime == nil {
+		o.Uptime = bootClock
 	}
 	if o.beforeWrite == nil {
 		o.beforeWrite = func() error { return nil }
@@ -329,13 +333,13 @@ func (g *Group) Device() *boltdev.Device { return g.tables.device() }
 // AwaitApplied returns Device once that has a committed transno. It gives up when the tables make no progress for some seconds.
 func (g *Group) AwaitApplied(ctx context.Context, transno store.Transno) (*boltdev.Device, error) {
 	var seen store.Transno
-	for end := g.o.now() + silentTicks*g.o.tick; g.o.now() < end; {
+	for end := g.o.Uptime() + silentTicks*g.o.tick; g.o.Uptime() < end; {
 		switch dev := g.Device(); {
 		case dev == nil || dev.Err() != nil:
 		case dev.Committed() >= transno:
 			return dev, nil
 		case dev.Committed() > seen:
-			seen, end = dev.Committed(), g.o.now()+silentTicks*g.o.tick
+			seen, end = dev.Committed(), g.o.Uptime()+silentTicks*g.o.tick
 		}
 		if !sleep(ctx, g.o.tick/10) {
 			return nil, ctx.Err()

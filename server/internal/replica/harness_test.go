@@ -121,7 +121,7 @@ func (s *sim) newHost() *host {
 			Label: store.Label{FSName: "strake", Kind: store.KindMDT, UUID: "group", FSKey: []byte("key")}},
 		Name: name, Addresses: []string{name}, Service: h, Log: slog.New(slog.NewTextHandler(s.t.Output(), nil)).With("at", name),
 		Dial:         func(_ context.Context, to string) (net.Conn, error) { return s.net.dial(name, to) },
-		segmentBytes: 8 << 10, now: func() bootTime { return time.Hour + time.Since(s.began) }, deliver: s.net.deliver,
+		segmentBytes: 8 << 10, Uptime: func() bootTime { return time.Hour + time.Since(s.began) }, deliver: s.net.deliver,
 		probe: h.disk.write, beforeWrite: h.disk.write, skew: func() time.Duration { return time.Duration(h.skew.Load()) },
 	}
 	h.o.Device.Fault = h.disk.commit

@@ -127,7 +127,7 @@ func (g *Group) begin(in admission) error {
 func (g *Group) rejoin() error {
 	id, lastErr := g.identity(), ""
 	a := application{Name: id.Name, Named: !id.Unnamed, MDT: id.Label.UUID}
-	for unrivalled := g.o.now(); g.node.Load() == nil && g.ctx.Err() == nil; {
+	for unrivalled := g.o.Uptime(); g.node.Load() == nil && g.ctx.Err() == nil; {
 		err := g.requestJoin(g.ctx, a, g.knownAddresses())
 		if err == nil && id.ID != applicantID && id.Cause != reasonNew {
 			n := g.node.Load()
@@ -138,8 +138,8 @@ func (g *Group) rejoin() error {
 		}
 		// A copy that kept trying would take the original's place at its next restart.
 		if status.Of(err) != status.Busy || !g.runsElsewhere() {
-			unrivalled = g.o.now()
-		} else if g.o.now()-unrivalled > absenceTicks*g.o.tick {
+			unrivalled = g.o.Uptime()
+		} else if g.o.Uptime()-unrivalled > absenceTicks*g.o.tick {
 			return errDuplicate
 		}
 		if err.Error() != lastErr && g.ctx.Err() == nil {

@@ -60,7 +60,7 @@ type leadership struct {
 
 // request is the context of a ReadIndex: the term, and when the lease would end.
 func (l *leadership) request() []byte {
-	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, l.term), uint64(l.o.now()+leaseTicks*l.o.tick))
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, l.term), uint64(l.o.Uptime()+leaseTicks*l.o.tick))
 }
 
 // renew takes a request that a majority has confirmed, and reports whether anybody may wait for it. A follower's ReadIndex succeeds too, so one
@@ -71,7 +71,7 @@ func (l *leadership) renew(request []byte) bool {
 	}
 	old := l.until.Load()
 	l.until.Store(max(old, int64(binary.BigEndian.Uint64(request[8:]))))
-	return l.o.now() >= bootTime(old) || l.awaited > bootTime(old)
+	return l.o.Uptime() >= bootTime(old) || l.awaited > bootTime(old)
 }
 
-func (l *leadership) leased() bool { return l.o.now() < bootTime(l.until.Load()) }
+func (l *leadership) leased() bool { return l.o.Uptime() < bootTime(l.until.Load()) }

@@ -76,7 +76,7 @@ type node struct {
 // newNode takes over the log. vetted says that the log is new, so that no witness can know more of it. Close the node.
 func newNode(host nodeHost, id identity, log *raftlog.Log, vetted bool) (*node, error) {
 	n := &node{nodeHost: host, id: id.ID, group: id.Group, log: log, term: log.HardState().GetTerm(),
-		start: progress{Incarnation: rand.Uint64(), Position: log.Position()}, started: host.o.now(), vetted: vetted,
+		start: progress{Incarnation: rand.Uint64(), Position: log.Position()}, started: host.o.Uptime(), vetted: vetted,
 		peers: map[memberID]*peer{}, witnessed: loadWitnessed(log), absences: map[memberID]heardAbsence{},
 		wakeDisk: make(chan struct{}, 1), changed: make(chan struct{})}
 	n.storage = storage{Log: log, state: &n.state, wanted: make(chan uint64, 1)}

@@ -326,7 +326,7 @@ func (n *node) readStream(c *conn, p *peer, incarnation uint64) error {
 				return err
 			}
 			n.step(func() {
-				p.report, p.heard = r, n.o.now()
+				p.report, p.heard = r, n.o.Uptime()
 				p.from, p.hungUp = c, false
 				if r.Position > n.witnessed[p.id].Position {
 					n.witnessed[p.id] = progress{incarnation, r.Position}

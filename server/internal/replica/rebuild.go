@@ -72,7 +72,7 @@ func (n *node) dialHeard(ctx context.Context, m member) (c *conn, done func(), e
 		defer cancel()
 		_ = n.await(ctx, func() bool { // Any end of the wait ends the exchange.
 			p := n.peers[m.ID]
-			return p == nil || n.o.now()-p.heard > silentTicks*n.o.tick
+			return p == nil || n.o.Uptime()-p.heard > silentTicks*n.o.tick
 		})
 	}()
 	if c, err = n.dial(ctx, m.ID); err != nil {

@@ -56,11 +56,11 @@ func (n *node) reportLocked(id memberID) report {
 		return report{}
 	}
 	r := n.own
-	r.Format, r.Dir, r.Hostname = n.o.format, n.o.absoluteDir, n.o.hostname
+	r.Format, r.Dir, r.Hostname = n.o.format, n.o.absoluteDir, n.o.Hostname
 	r.Instance, r.KeyStage = n.o.instance, n.o.keyStage.Load()
 	r.Position, r.ClockNs = n.log.Position(), n.clockLocked(id)
 	r.Disk, r.Flush = n.diskLocked()
-	if n.o.now()-n.started < rejoinedTicks*n.o.tick {
+	if n.o.Uptime()-n.started < rejoinedTicks*n.o.tick {
 		r.Rejoined = n.rejoined
 	}
 	r.Committed, r.Applied, r.Logged = n.state.Index, min(n.tables.applied.Load(), n.state.Index), n.last
@@ -76,7 +76,7 @@ func (n *node) hearsLocked(m member) bool {
 
 // reportsLocked reports whether a peer's reports arrive.
 func (n *node) reportsLocked(p *peer) bool {
-	return p.from != nil && n.o.now()-p.heard < electionTicks*n.o.tick
+	return p.from != nil && n.o.Uptime()-p.heard < electionTicks*n.o.tick
 }
 
 // describe is a member of which nothing is heard.
@@ -163,7 +163,7 @@ func (g *Group) Status() (s membership.Status) {
 	case n != nil:
 		s = n.status()
 	case id.ID == 0:
-		own := membership.Replica{Node: id.Name, Role: membership.Leader, Voter: true, Hostname: g.o.hostname, Instance: g.o.instance}
+		own := membership.Replica{Node: id.Name, Role: membership.Leader, Voter: true, Hostname: g.o.Hostname, Instance: g.o.instance}
 		if len(g.o.Addresses) > 0 {
 			own.Address = g.o.Addresses[0]
 		}

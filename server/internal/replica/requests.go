@@ -139,14 +139,14 @@ func (g *Group) AskLeader(ctx context.Context, verb string, in, out any) error {
 	if err != nil {
 		return err
 	}
-	for end := g.o.now() + leaderTicks*g.o.tick; ; {
+	for end := g.o.Uptime() + leaderTicks*g.o.tick; ; {
 		if err := g.askOnce(ctx, verb, body, out); status.Of(err) != status.WrongTarget {
 			return err
 		}
 		if g.identity().Removed {
 			return status.Errorf(status.Again, "%v: ask one of the others", ErrRemoved)
 		}
-		if g.o.now() > end || !sleep(ctx, g.o.tick/2) {
+		if g.o.Uptime() > end || !sleep(ctx, g.o.tick/2) {
 			return status.Errorf(status.Again, "the replicas have no leader, which takes a majority of them: lctl replica_status says which are down")
 		}
 	}

@@ -38,7 +38,7 @@ func (g *Group) takePart() error {
 // work does the next thing that a member has to do, or waits for one.
 func (g *Group) work(n *node) error {
 	t, id := &g.tables, g.identity()
-	due := g.o.now() >= t.retryAt
+	due := g.o.Uptime() >= t.retryAt
 	if due && t.device() == nil {
 		if err := t.open(id); err != nil {
 			return err
@@ -57,7 +57,7 @@ func (g *Group) work(n *node) error {
 		if err == nil {
 			return g.setForked(false)
 		}
-		t.retryAt = g.o.now() + electionTicks*g.o.tick
+		t.retryAt = g.o.Uptime() + electionTicks*g.o.tick
 		if err.Error() != t.lastErr && g.ctx.Err() == nil {
 			t.lastErr = err.Error()
 			g.o.Log.Warn("cannot catch up, trying again", "err", err)
@@ -65,10 +65,10 @@ func (g *Group) work(n *node) error {
 	case v.leading != nil && usable:
 		g.takeOver(n, v.leading)
 		if t.health().Rebuild != "" { // A disk that fails every commit must not use up the start count.
-			t.retryAt = g.o.now() + electionTicks*g.o.tick
+			t.retryAt = g.o.Uptime() + electionTicks*g.o.tick
 		}
 	case due && t.device() == nil:
-		t.retryAt = g.o.now() + heartbeatTicks*g.o.tick
+		t.retryAt = g.o.Uptime() + heartbeatTicks*g.o.tick
 	}
 	return g.idle(v.changed)
 }

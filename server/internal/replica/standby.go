@@ -51,7 +51,7 @@ func (g *Group) serveSurvey(_ context.Context, q surveyRequest) (r surveyReply, 
 	if n := g.node.Load(); n != nil && q.Absence.Kind != "" {
 		n.step(func() {
 			if m := n.state.named(q.Name); m.ID != 0 {
-				n.absences[m.ID] = heardAbsence{q.Absence, n.o.now()}
+				n.absences[m.ID] = heardAbsence{q.Absence, n.o.Uptime()}
 			}
 		})
 	}
@@ -75,7 +75,7 @@ func (n *node) absenceLocked(m member) membership.Absence {
 
 func (n *node) ownAbsenceLocked(m member) membership.Absence {
 	a := n.absences[m.ID]
-	if n.o.now()-a.at > absenceTicks*n.o.tick || (n.hearsLocked(m) && a.Kind != membership.Duplicate) {
+	if n.o.Uptime()-a.at > absenceTicks*n.o.tick || (n.hearsLocked(m) && a.Kind != membership.Duplicate) {
 		return membership.Absence{}
 	}
 	return a.Absence
@@ -166,7 +166,7 @@ func (g *Group) standBy(ctx context.Context) {
 			g.informant.Store(nil)
 			continue
 		}
-		if g.o.now() < due {
+		if g.o.Uptime() < due {
 			continue
 		}
 		var best *surveyReply
@@ -182,7 +182,7 @@ func (g *Group) standBy(ctx context.Context) {
 		if g.absence().Kind != "" && ctx.Err() == nil {
 			g.tellChanged(leader)
 		}
-		due = g.o.now() + leaseTicks*g.o.tick
+		due = g.o.Uptime() + leaseTicks*g.o.tick
 	}
 }
 

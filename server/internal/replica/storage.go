@@ -117,7 +117,7 @@ func (n *node) readLoop() {
 			if len(s.runs) == maxMembers {
 				s.runs = slices.Delete(s.runs, 0, 1)
 			}
-			s.runs = append(s.runs, entryRun{entries, n.o.now()})
+			s.runs = append(s.runs, entryRun{entries, n.o.Uptime()})
 			select {
 			case <-s.wanted: // most likely the same again
 			default:

@@ -66,7 +66,7 @@ func (t *tables) measure(n *node) {
 		if space, err := dev.Statfs(); err == nil {
 			full = stalled || space.Avail == 0
 		}
-		if now := t.o.now(); now >= t.lookAt {
+		if now := t.o.Uptime(); now >= t.lookAt {
 			t.lookAt = now + leaseTicks*t.o.tick
 			switch err := dev.CheckPresent(); {
 			case err == nil || t.device() != dev:

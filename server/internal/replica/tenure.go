@@ -50,7 +50,7 @@ func (t *Tenure) Pass() bool {
 // that was put back with its clock.
 func (t *Tenure) Confirm(ctx context.Context) error {
 	n, l := t.n, t.l
-	wanted := n.o.now() + leaseTicks*n.o.tick
+	wanted := n.o.Uptime() + leaseTicks*n.o.tick
 	n.step(func() {
 		if n.leading == l {
 			l.awaited = max(l.awaited, wanted)
@@ -133,8 +133,8 @@ func (g *Group) takeOver(n *node, l *leadership) {
 	last, cause := n.state.Serving, n.causeLocked()
 	failover := n.state.Released == "" && !n.vacancy.since.IsZero()
 	n.mu.Unlock()
-	for end := l.elected + waitOutTicks*g.o.tick; last != 0 && last != n.id && g.o.now() < end; {
-		if !sleep(g.ctx, end-g.o.now()) {
+	for end := l.elected + waitOutTicks*g.o.tick; last != 0 && last != n.id && g.o.Uptime() < end; {
+		if !sleep(g.ctx, end-g.o.Uptime()) {
 			return
 		}
 	}

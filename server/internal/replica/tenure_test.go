@@ -20,7 +20,7 @@ const leaseTime = leaseTicks * defaultTick
 
 func TestLeaseCountsFromTheRequestOfItsOwnTerm(t *testing.T) {
 	now := time.Hour
-	o := &Options{tick: defaultTick, now: func() bootTime { return now }}
+	o := &Options{tick: defaultTick, Uptime: func() bootTime { return now }}
 	earlier, l := &leadership{o: o, term: 4}, &leadership{o: o, term: 6}
 	if l.renew(earlier.request()); l.leased() {
 		t.Error("a ReadIndex of another term has renewed the lease")
@@ -81,8 +81,8 @@ func TestSuccessorWaitsOutTheLeaseUnlessReleased(t *testing.T) {
 		s.net.reset("mds1") // The others elect at once, and mds1 notices nothing.
 		var next *Tenure
 		s.await("a successor", func() bool { _, next = s.leader(); return next != old })
-		if until := bootTime(old.l.until.Load()); next.l.elected >= until || h.o.now() < until {
-			t.Errorf("elected at %v and serving at %v: want the end of the old lease, %v, in between", next.l.elected, h.o.now(), until)
+		if until := bootTime(old.l.until.Load()); next.l.elected >= until || h.o.Uptime() < until {
+			t.Errorf("elected at %v and serving at %v: want the end of the old lease, %v, in between", next.l.elected, h.o.Uptime(), until)
 		}
 	})
 }

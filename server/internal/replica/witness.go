@@ -69,7 +69,7 @@ func (n *node) saveWitnessed() error {
 
 // checkUnique refuses a sender under whose number another incarnation goes on reporting.
 func (n *node) checkUnique(q *request) error {
-	asked, rival := n.o.now(), false
+	asked, rival := n.o.Uptime(), false
 	err := n.await(context.Background(), func() bool {
 		p := n.peers[q.From]
 		rival = p != nil && p.incarnation != q.Incarnation && n.reportsLocked(p)
@@ -87,7 +87,7 @@ func (n *node) vetLocked() {
 	if n.vetted {
 		return
 	}
-	waited := n.o.now() - n.started
+	waited := n.o.Uptime() - n.started
 	for _, p := range n.peers {
 		if !p.tried && waited < silentTicks*n.o.tick {
 			return

@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/internal/rebuild"
@@ -67,7 +68,7 @@ type Manager struct {
 	sweeps  chan struct{}
 	making  atomic.Pointer[string]
 	turn    *semaphore.Weighted
-	editing sync.Mutex
+	editing longlock.Mutex
 }
 
 // New makes a manager that lives until ctx ends, and enters its parameters. Run must follow.

@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
@@ -62,7 +63,7 @@ type Trash struct {
 
 	notedQuotaNs, notedRoomNs atomic.Int64 // when an early purge was last an event
 	// marksMu is held from reading a record.PurgeMark to publishing its change.
-	marksMu sync.Mutex
+	marksMu longlock.Mutex
 
 	restored, expired, reclaimed *stats.Counter
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/store"
@@ -34,7 +35,7 @@ const shardCount = 1024
 // shard guards the history of some objects. Saving an image holds mu exclusively, so a reader that holds it and finds
 // no image knows that the live block stays as it is.
 type shard struct {
-	mu sync.RWMutex
+	mu longlock.RWMutex
 	// saved is the store's transno of the last images that a change has to wait for; guarded by mu
 	saved store.Transno
 }
@@ -53,7 +54,7 @@ type Store struct {
 
 	mu sync.Mutex
 
-	updating sync.Mutex
+	updating longlock.Mutex
 	serial   uint64    // of the newest order; guarded by updating
 	holding  *closure  // of the last Hold; guarded by updating
 	held     fid.Epoch // its epoch; guarded by updating
