@@ -120,6 +120,7 @@ func (t *Target) end(x *Export, evicted bool, why string) bool {
 	}
 	t.mu.Lock()
 	t.exports.remove(x)
+	close(x.removed)
 	t.nodes.addLocked(x, -1)
 	t.mu.Unlock()
 	if err != nil && evicted && t.serving() != nil {

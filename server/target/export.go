@@ -1,6 +1,7 @@
 package target
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/nodemap"
 )
 
@@ -38,6 +40,8 @@ type Export struct {
 
 	evicted  atomic.Bool
 	returned atomic.Bool // the client has sent a CONNECT to this start
+	// removed is closed when the export has ended and has left the target's table.
+	removed  chan struct{}
 	retired  atomic.Bool // Target.Retire has ended it, through no fault of its client
 	deferred *string     // why it is evicted when its lease has run out; guarded by Target.mu
 
@@ -46,7 +50,7 @@ type Export struct {
 
 	t *Target
 	// gate is held shared by every request that runs, and whole while the generation changes.
-	gate       sync.RWMutex
+	gate       longlock.RWMutex
 	gone       bool          // guarded by gate
 	generation atomic.Uint64 // changes only with gate held whole
 	saved      atomic.Uint64 // transno of the export's record, or of what else CONNECT waits for; may be 0
@@ -242,6 +246,9 @@ func (x *Export) Serve(e *env.Env, c *rpc.Call) error {
 		return rpc.ErrHeld // It is counted when it is carried out.
 	}
 	x.t.stats.observe(op, time.Since(start), err)
+	if errors.Is(err, context.Canceled) && x.t.stopped.Load() {
+		return x.t.serving() // The stop has ended a wait. The client resends the request to the next start, instead of failing with EINTR.
+	}
 	if err != nil && !errors.Is(err, rpc.ErrHeld) {
 		return Status(err)
 	}

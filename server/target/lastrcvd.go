@@ -170,6 +170,7 @@ func (t *Target) restore() error {
 // adopt enters an export into the table; restore calls it before the target is visible, admitLocked with mu held.
 func (t *Target) adopt(x *Export) {
 	x.t = t
+	x.removed = make(chan struct{})
 	t.exports.add(x)
 	t.nextIdx = max(t.nextIdx, x.Index+1)
 	if t.o.NewExport != nil {

@@ -3,12 +3,12 @@ package target
 import (
 	"encoding/binary"
 	"fmt"
-	"sync"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/store"
 )
 
@@ -16,7 +16,7 @@ import (
 // disk follows with the transaction of the change.
 type slot struct {
 	// mu is held while a request of the slot runs.
-	mu      sync.Mutex
+	mu      longlock.Mutex
 	xid     wire.XID     // guarded by mu
 	transno wire.Transno // guarded by mu
 	status  status.Kind  // guarded by mu

@@ -370,6 +370,7 @@ func (t *Target) exportFor(conn *rpc.Conn, r *wirepb.ConnectRequest) (x *Export,
 			if t.end(dead, true, "evicted: its successor has connected: "+string(trim(r.Peer))) {
 				t.stats.evicted.Inc()
 			}
+			<-dead.removed // Another goroutine may be ending it, and wait for a commit.
 			continue
 		}
 		x, err := t.admitLocked(conn, r)

@@ -59,6 +59,9 @@ func (h *counter) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 			return c.Context().Err()
 		}
 		return nil
+	case wire.OpStatfs: // The target stops while it waits.
+		h.t.Stop()
+		return context.Canceled
 	case wire.OpGetattr:
 		return nil
 	case wire.OpOpen:
