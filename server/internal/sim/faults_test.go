@@ -1,0 +1,406 @@
+package sim
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"syscall"
+	"testing/synctest"
+	"time"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/internal/health"
+	"github.com/strakefs/strake/internal/simdisk"
+	"github.com/strakefs/strake/server"
+	"github.com/strakefs/strake/server/internal/sim/model"
+)
+
+// rebuildDelay is the default of the parameter rebuild_delay.
+const rebuildDelay = 10 * time.Minute
+
+func (r *run) anyStop() stopKind { return oneOf(r, inOrder, killed, powerCut) }
+
+// sendDeferred has write-back send its changes, which would else wait for an OST that is about to go.
+func (r *run) sendDeferred() {
+	defer r.bounded("fsync of the root")()
+	for _, m := range r.mounts {
+		if m.writeBack {
+			r.succeed("fsync of the root", m.files.SyncDir(background, fid.Root))
+		}
+	}
+}
+
+// keepsMajority reports whether the MDT goes on without a host.
+func (r *run) keepsMajority(without *host) bool {
+	up := slices.DeleteFunc(r.mdsHosts(), func(h *host) bool { return h == without || r.trouble[h]&away != 0 })
+	return 2*len(up) > len(r.mdsHosts())
+}
+
+// takeHostAway stops a host until the next recovery.
+func (r *run) takeHostAway() func() {
+	h := oneOf(r, r.servingHosts()...)
+	if !r.keepsMajority(h) || !r.mayFailAgain() {
+		return nil
+	}
+	return func() {
+		how := r.anyStop()
+		r.sendDeferred()
+		r.note("FAULT: %s of %s (%s), which stays away", how, h.name, h.ost)
+		r.trouble[h] |= away
+		r.model.Fail(h.name, model.Interrupted)
+		r.halt(how, h)
+	}
+}
+
+// outlastRebuildDelay waits until the copies of an absent OST are made anew. With a failure domain to spare, all of them must be.
+func (r *run) outlastRebuildDelay() func() {
+	if !r.anyOSTOut() || r.delayOutlasted {
+		return nil
+	}
+	return func() {
+		r.delayOutlasted = true
+		r.note("rebuild_delay passes")
+		time.Sleep(rebuildDelay + 30*time.Second)
+		absent := r.hostsWith(away)
+		failures := r.model.Failures()
+		if len(absent) != 1 || len(failures) != 1 || failures[absent[0].name] != model.Interrupted {
+			return
+		}
+		switch copies := r.mds().Redundancy(); {
+		case copies.Counted && copies.DegradedFiles == 0:
+			r.note("  no file is degraded any more")
+			r.model.Fail(absent[0].name, model.Replaced)
+		case r.shape.Hosts == hostsWithSpare && !slices.ContainsFunc(users(), r.model.Limited):
+			r.fail(neverHeals, "a failure domain is to spare, but files stay degraded: %+v", copies)
+		}
+	}
+}
+
+// hostsWithSpare is the size of a cluster in which no layout of drawStriping needs all failure domains.
+const hostsWithSpare = 5
+
+func (r *run) loseDisk() func() {
+	h := oneOf(r, r.servingHosts()...)
+	if !r.mayFailAgain() {
+		return nil
+	}
+	return func() {
+		r.sendDeferred()
+		r.destroyOST(h)
+	}
+}
+
+func (r *run) destroyOST(h *host) {
+	r.note("FAULT: the disk of %s on %s is lost", h.ost, h.name)
+	r.enter(afterLostDisk)
+	r.trouble[h] |= diskLost
+	r.model.Fail(h.name, model.Destructive)
+	r.stop(killed, h.oss)
+	h.oss = nil
+}
+
+// loseReplica replaces the disk of one of the MDT's replicas by an empty one.
+func (r *run) loseReplica() func() {
+	h := oneOf(r, r.mdsHosts()...)
+	if r.shape.Replicas == 1 || len(r.hostsWith(away)) > 0 || r.model.Has(model.MDTFull) {
+		return nil
+	}
+	return func() {
+		r.note("FAULT: the MDT's disk on %s is lost, and an empty one joins", h.name)
+		r.stop(killed, h.mds)
+		h.mds = nil
+		r.completeGroup()
+	}
+}
+
+// fill has others use all but a little of a target's room.
+func (r *run) fill(s *service, target string) {
+	view, err := r.mds().targets()
+	r.succeed("lfs df", err)
+	leeway := oneOf[int64](r, 0, 0, stripeBytes, 4*maxFileBytes)
+	r.note("FAULT: the disk of %s is filled, but for %d bytes", s.name, leeway)
+	report := view[slices.IndexFunc(view, func(t health.TargetReport) bool { return t.Name == target })]
+	s.running.disk.Unfill()
+	s.running.disk.Fill(int64(report.AvailBytes) - leeway)
+}
+
+func (r *run) fillDisk() func() {
+	h := oneOf(r, r.servingHosts()...)
+	if r.model.Failures()[h.name]&model.Full != 0 || !r.mayFailAgain() {
+		return nil
+	}
+	return func() {
+		r.checkTrash()
+		r.enter(withFullDisk)
+		r.model.Fail(h.name, model.Full)
+		r.fill(h.oss, h.ost)
+		time.Sleep(quietTime)
+	}
+}
+
+func (r *run) fillMDT() func() {
+	if !r.untroubled() {
+		return nil
+	}
+	return func() {
+		r.enter(withFullMDT)
+		for _, h := range r.mdsHosts() {
+			r.model.Fail(h.name, model.MDTFull)
+		}
+		r.fill(r.leader().mds, mdtName)
+		time.Sleep(quietTime)
+	}
+}
+
+func (r *run) rot() func() {
+	h := oneOf(r, r.servingHosts()...)
+	if r.anyOSTOut() || !r.mayFailAgain() {
+		return nil
+	}
+	return func() {
+		// A recovery takes the bytes of a write that was not committed as they are, so damage in them cannot be found.
+		r.syncMounts()
+		time.Sleep(quietTime)
+		r.trouble[h] |= rotten
+		r.model.Fail(h.name, model.Destructive)
+		for range oneOf(r, 1, 5) {
+			synctest.Wait()
+			file, err := h.oss.running.disk.Rot(r.random)
+			r.must(err)
+			r.note("FAULT: a bit flips on %s, in %s", h.ost, file)
+		}
+	}
+}
+
+// copyDisk takes a snapshot of an OST's disk, as its host's administrator may.
+func (r *run) copyDisk() func() {
+	h := oneOf(r, r.hosts...)
+	if !r.untroubled() {
+		return nil
+	}
+	return func() {
+		r.note("the disk of %s is copied", h.ost)
+		synctest.Wait()
+		image, err := h.oss.running.disk.Image()
+		r.must(err)
+		r.copies[h] = image
+	}
+}
+
+// anyCopied draws a host whose OST runs, and has a copy of its disk.
+func (r *run) anyCopied() (*host, simdisk.Image) {
+	h := oneOf(r, slices.DeleteFunc(r.servingHosts(), func(h *host) bool {
+		_, copied := r.copies[h]
+		return !copied
+	})...)
+	return h, r.copies[h]
+}
+
+func (r *run) rollBack() func() {
+	h, image := r.anyCopied()
+	if h == nil || r.anyOSTOut() || !r.mayFailAgain() {
+		return nil
+	}
+	return func() {
+		r.syncMounts()
+		time.Sleep(quietTime) // The manual names a rollback of the last seconds as one that may go unnoticed.
+		r.note("FAULT: the disk of %s is rolled back", h.ost)
+		r.enter(afterRollback)
+		r.trouble[h] |= rolledBack
+		r.model.Fail(h.name, model.Destructive)
+		r.stop(killed, h.oss)
+		h.oss.stored = image
+		delete(r.copies, h)
+		r.start(h.oss)
+	}
+}
+
+// startClone runs an old copy of an OST's disk on another host, while the MDT's leader dies and the original is slow to report.
+func (r *run) startClone() func() {
+	original, image := r.anyCopied()
+	if original == nil || !r.untroubled() {
+		return nil
+	}
+	return func() {
+		r.syncMounts()
+		time.Sleep(quietTime)
+		clone := r.newHost()
+		clone.oss.stored = image
+		r.note("FAULT: a clone of %s starts on %s", original.ost, clone.name)
+		r.enter(withClone)
+		r.model.Fail(original.name, model.Interrupted)
+		stopClone := r.startUnwatched(clone.oss)
+		time.Sleep(time.Second)
+
+		leader := r.leader()
+		r.note("FAULT: kill of %s, while %s is cut off", leader.mds.name, original.name)
+		r.stop(killed, leader.mds)
+		r.isolate(original.address)
+		reconnect := time.AfterFunc(r.upTo(6*time.Second), func() { r.network.Heal(original.address) })
+		defer reconnect.Stop()
+		r.start(leader.mds)
+		time.Sleep(quietTime)
+		view, err := r.mds().targets()
+		r.succeed("lctl dl", err)
+		if slices.ContainsFunc(view, func(t health.TargetReport) bool { return t.Address == clone.oss.config.Listen }) {
+			r.fail(cloneServes, "the MGS has %s at %s", original.ost, clone.name)
+		}
+		stopClone()
+		r.recover()
+	}
+}
+
+// startUnwatched starts a server in the background, which may be refused.
+func (c *cluster) startUnwatched(s *service) (stop func()) {
+	p, options := c.prepare(s)
+	ctx, cancel := context.WithCancel(background)
+	var starting sync.WaitGroup
+	starting.Go(func() {
+		var err error
+		if p.Node, err = server.Start(ctx, options); err != nil {
+			c.note("  %s does not start: %v", s.name, err)
+		}
+	})
+	return func() {
+		cancel()
+		starting.Wait()
+		p.abandon(killed)
+	}
+}
+
+// durability is how far a writer has come when it dies.
+type durability string
+
+const (
+	onlyWritten durability = "write"
+	closed      durability = "close"
+	synced      durability = "fsync"
+)
+
+// interruptedWrite is the last write of a client.
+type interruptedWrite struct {
+	mount  *mount
+	file   openFile
+	inode  *model.Inode
+	offset int
+	data   []byte
+}
+
+// beginWrite writes to a file after all earlier changes are durable, so that only this write is at stake.
+func (r *run) beginWrite(at string, reached durability) interruptedWrite {
+	r.syncMounts()
+	w := interruptedWrite{mount: r.anyMount(), inode: r.model.Live[at]}
+	w.offset, w.data = r.drawWrite(w.inode)
+	defer r.bounded("write")()
+	r.note("%v: writes %d bytes at %d of %s, as far as the %s", w.mount, len(w.data), w.offset, at, reached)
+	var err error
+	w.file, err = w.mount.open(background, w.inode.Owner, at, syscall.O_RDWR)
+	r.succeed("open", err)
+	_, err = w.file.write(w.offset, w.data)
+	r.succeed("write", err)
+	switch reached {
+	case closed:
+		r.succeed("close", w.file.close())
+	case synced:
+		r.succeed("fsync", w.file.fsync())
+	}
+	return w
+}
+
+func (r *run) endWrite(w interruptedWrite, mustSurvive bool) {
+	if mustSurvive {
+		r.model.Change(w.inode, w.inode.Content.Write(w.offset, w.data))
+	} else {
+		r.model.Change(w.inode, w.inode.Content.MaybeWrite(w.offset, w.data))
+	}
+}
+
+func (r *run) killWriter() func() {
+	at, i := r.anyPath(r.writable)
+	if i == nil || !r.untroubled() {
+		return nil
+	}
+	return func() {
+		reached := oneOf(r, onlyWritten, closed, synced)
+		how := oneOf(r, killed, powerCut)
+		w := r.beginWrite(at, reached)
+		time.Sleep(r.upTo(4 * time.Second))
+		r.note("FAULT: %s of %v", how, w.mount)
+		w.mount.kill(how)
+		// The close of a file that write-back holds waits for nothing.
+		r.endWrite(w, reached == synced || (reached == closed && !w.mount.writeBack))
+		if how == powerCut {
+			r.isolate(w.mount.address)
+		}
+		r.checkFile(r.otherMount(w.mount), at, i)
+		r.connect(w.mount)
+		r.awaitWhole()
+	}
+}
+
+func (r *run) otherMount(than *mount) *mount {
+	return r.mounts[(slices.Index(r.mounts, than)+1)%len(r.mounts)]
+}
+
+// cutOffWriter has a client with dirty data lose its locks. What its successor writes must not be overwritten when it returns.
+func (r *run) cutOffWriter() func() {
+	at, i := r.anyPath(r.writable)
+	if i == nil || !r.untroubled() {
+		return nil
+	}
+	return func() {
+		w := r.beginWrite(at, onlyWritten)
+		r.note("FAULT: %v is cut off", w.mount)
+		r.isolate(w.mount.address)
+		r.endWrite(w, false)
+		time.Sleep(r.upTo(8 * time.Second))
+
+		defer r.bounded("a write over that of a client that is cut off")()
+		successor := r.otherMount(w.mount)
+		data := r.drawBytes(len(w.data))
+		r.note("%v: writes %d bytes at %d of %s", successor, len(data), w.offset, at)
+		f, err := successor.open(background, i.Owner, at, syscall.O_WRONLY)
+		r.succeed("open", err)
+		r.writeAndClose(f, i, w.offset, data)
+
+		r.note("%v returns", w.mount)
+		r.network.Heal(w.mount.address)
+		r.note("  its close gives %v", w.file.close())
+		r.note("  its lfs sync gives %v", w.mount.sync())
+		r.awaitWhole()
+		for _, m := range r.mounts {
+			r.checkFile(m, at, i)
+		}
+	}
+}
+
+// blackOut cuts the power of all servers and clients at once, so that nothing is replayed.
+func (r *run) blackOut() func() {
+	at, i := r.anyPath(r.writable)
+	if i == nil || !r.untroubled() {
+		return nil
+	}
+	return func() {
+		reached := oneOf(r, onlyWritten, closed, synced, synced)
+		w := r.beginWrite(at, reached)
+		time.Sleep(r.upTo(4 * time.Second))
+		r.note("FAULT: power cut of all hosts")
+		r.enter(afterBlackout)
+		var services []*service
+		for _, h := range r.hosts {
+			services = append(services, h.services()...)
+		}
+		r.stop(powerCut, services...)
+		for _, m := range r.mounts {
+			m.kill(powerCut)
+		}
+		r.endWrite(w, reached == synced)
+		r.boot(r.hosts...)
+		for _, m := range r.mounts {
+			r.connect(m)
+		}
+		r.awaitWhole()
+		r.checkIsClean()
+		r.recover()
+	}
+}

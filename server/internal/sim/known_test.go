@@ -1,0 +1,69 @@
+package sim
+
+import "slices"
+
+// Circumstances. They last until the next recovery has ended.
+const (
+	ofSnapshot          circumstance = "the file is of a snapshot"
+	afterBlackout       circumstance = "all hosts have lost power"
+	afterDelOST         circumstance = "an OST was removed"
+	afterFailedTruncate circumstance = "a truncate has failed"
+	afterLostDisk       circumstance = "an OST's disk was lost"
+	afterRestore        circumstance = "the MDT was restored"
+	afterRollback       circumstance = "an OST was rolled back"
+	migratingWithoutOST circumstance = "a file is being migrated while an OST is out"
+	withClone           circumstance = "a clone of an OST has run"
+	withCodingLag       circumstance = "files await coding while space is short"
+	withFullDisk        circumstance = "an OST is full"
+	withFullMDT         circumstance = "the MDT is full"
+	withGoneSnapshot    circumstance = "a restore has brought back a destroyed snapshot"
+)
+
+func (r *run) enterCodingLag() {
+	if leader := r.currentLeader(); leader != nil {
+		if coding := leader.mds.running.Redundancy().Coding; coding.Hurried && coding.WaitingFiles > 0 {
+			r.enter(withCodingLag)
+		}
+	}
+}
+
+// knownFault is a fault of the product that the simulation finds, and that is not mended yet.
+type knownFault struct {
+	name string
+	// seed shows it. The test fails when that seed passes, so that the entry goes with the fault.
+	seed uint64
+	// Another seed has met the same fault if it ends with this violation in all these circumstances.
+	violation     violation
+	circumstances []circumstance
+}
+
+func knownFaults() []knownFault {
+	return []knownFault{
+		{name: "trash purged for nothing", seed: 2, violation: trashPurged, circumstances: []circumstance{withFullDisk}},
+		{name: "set-ID program runs from a snapshot", seed: 9, violation: setIDInSnapshot},
+		{name: "del_ost purges files of snapshots", seed: 7, violation: unreadable, circumstances: []circumstance{ofSnapshot, afterLostDisk, afterDelOST}},
+		{name: "restore lists sound files as damaged", seed: 13, violation: soundListed, circumstances: []circumstance{withGoneSnapshot}},
+		{name: "migrate waits for a copy that is down", seed: 16, violation: hang, circumstances: []circumstance{migratingWithoutOST}},
+		{name: "restore forgets new parity", seed: 129, violation: unreadable, circumstances: []circumstance{afterRestore, afterLostDisk}},
+		{name: "del_ost purges readable files of the trash", seed: 148, violation: trashPurged, circumstances: []circumstance{afterLostDisk, afterDelOST}},
+		{name: "files stay undecided after del_ost", seed: 133, violation: staysUndecided, circumstances: []circumstance{afterRestore, afterDelOST}},
+		{name: "size on the MDT outlives a write", seed: 167, violation: staleSize, circumstances: []circumstance{afterBlackout}},
+		{name: "clone wins a failover", seed: 258, violation: cloneServes},
+		{name: "writer waits for coding that has no room", seed: 255, violation: hang, circumstances: []circumstance{withFullDisk, withCodingLag}},
+	}
+}
+
+// explain returns the first known fault that fits a verdict.
+func explain(v verdict) (knownFault, bool) {
+	for _, k := range knownFaults() {
+		if k.explains(v) {
+			return k, true
+		}
+	}
+	return knownFault{}, false
+}
+
+func (k knownFault) explains(v verdict) bool {
+	isMissing := func(c circumstance) bool { return !slices.Contains(v.Circumstances, c) }
+	return v.Violation == k.violation && !slices.ContainsFunc(k.circumstances, isMissing)
+}

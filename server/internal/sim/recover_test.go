@@ -1,0 +1,455 @@
+package sim
+
+import (
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
+	"github.com/strakefs/strake/internal/simdisk"
+	"github.com/strakefs/strake/server"
+	"github.com/strakefs/strake/server/internal/sim/model"
+)
+
+// This file is the administrator after a fault: it follows docs/operations.md and the remedies of health.
+
+// reportTime is how long it takes health to notice a change.
+const reportTime = 3 * time.Second
+
+// surveyTime is how long it takes the targets to look again at the files that they list.
+const surveyTime = 90 * time.Second
+
+func (r *run) recoverStep() func() {
+	if r.untroubled() {
+		return nil
+	}
+	return r.recover
+}
+
+// recover ends all faults, waits until the cluster has healed, and compares everything with the model.
+func (r *run) recover() {
+	r.note("RECOVERY from %v", r.model.Failures())
+	r.endFaults()
+	for _, h := range r.hostsWith(diskLost) {
+		r.note("lctl deactivate -P %s", h.ost)
+		r.succeed("deactivate", r.mds().deactivate(h.ost))
+	}
+	r.awaitTargets()
+	if r.mayHaveLostData() {
+		r.reportLossesOnce()
+	}
+	for _, h := range r.hostsWith(rotten) {
+		r.scrub(h)
+	}
+	r.settleOrphans()
+	if r.mayHaveLostData() {
+		r.removeLosses()
+	}
+	r.completeGroup()
+	clear(r.trouble)
+	r.awaitWhole()
+	r.audit()
+	r.leaveAll()
+}
+
+func (r *run) mayHaveLostData() bool { return r.model.Has(model.Destructive) || r.holds(afterRestore) }
+
+func (r *run) endFaults() {
+	if r.model.Has(model.Full | model.MDTFull) {
+		r.checkTrash()
+	}
+	r.boot(r.hosts...)
+	for _, h := range r.hosts {
+		for _, s := range h.services() {
+			s.running.disk.Unfill()
+		}
+	}
+	r.awaitMDT()
+	for _, h := range r.hostsWith(closedByDrain) {
+		r.note("lctl undrain %s", h.ost)
+		r.succeed("undrain", r.mds().drain(h.ost, admin.Open).Err)
+	}
+	for _, uid := range users() {
+		if r.model.Limited(uid) {
+			r.setQuota(uid, 0, 0)
+		}
+	}
+}
+
+// reportLossesOnce lets each mount report the changes that it could not replay to a lost disk, or its eviction by a restored MDT.
+func (r *run) reportLossesOnce() {
+	defer r.bounded("lfs sync")()
+	for _, m := range r.mounts {
+		if err := m.sync(); err != nil {
+			r.note("  lfs sync on %v: %v", m, err)
+		}
+	}
+}
+
+// states returns the state of each target, as the MGS has it.
+func (r *run) states() map[string]string {
+	view, _ := r.mds().targets() // Without a view no target has a state.
+	states := map[string]string{}
+	for _, t := range view {
+		states[t.Name] = t.State
+	}
+	return states
+}
+
+// awaitMDT waits until the MDT has ended its recovery.
+func (r *run) awaitMDT() {
+	r.await("the MDT", func() bool {
+		state := r.states()[mdtName]
+		return state == health.StateActive || state == health.StateFull
+	})
+}
+
+// awaitTargets waits until all targets that exist are active.
+func (r *run) awaitTargets() {
+	time.Sleep(reportTime)
+	var states map[string]string
+	active := eventually(func() bool {
+		states = r.states()
+		isLate := func(h *host) bool { return h.oss != nil && states[h.ost] != health.StateActive }
+		return states[mdtName] == health.StateActive && !slices.ContainsFunc(r.hosts, isLate)
+	})
+	if !active {
+		r.fail(neverHeals, "the targets are %v", states)
+	}
+}
+
+// awaitWhole waits until health finds nothing wrong, and tells the model. Precondition: no fault lasts.
+func (r *run) awaitWhole() {
+	r.awaitTargets()
+	var report health.Report
+	whole := eventually(func() bool {
+		p := r.mds()
+		report = p.health()
+		copies := p.Redundancy()
+		return r.groupIsComplete() && !needsAction(report) && copies.Counted && copies.DegradedFiles+copies.LostFiles == 0
+	})
+	if !whole {
+		r.fail(neverHeals, "%s\n%+v", sentences(report), r.mds().Redundancy())
+	}
+	r.model.Whole()
+}
+
+// needsAction reports whether health has a finding that is more than a hint, and does not just follow from what users do.
+func needsAction(report health.Report) bool {
+	return slices.ContainsFunc(report.Health.Findings, func(f admin.Finding) bool {
+		harmless := []admin.FindingKind{admin.KindCodingHeld, admin.KindBlocksRepaired}
+		return f.Severity != admin.Hint && !slices.Contains(harmless, f.Kind)
+	})
+}
+
+func (r *run) scrub(h *host) {
+	if h.oss == nil {
+		return
+	}
+	const param = "osd-strake.*.scrub"
+	r.note("lctl scrub_start --wait on %s", h.ost)
+	r.succeed("scrub_start", h.oss.running.setParam(param, "reset"))
+	time.Sleep(reportTime)
+	r.await("the scrub of "+h.ost, func() bool { return strings.Contains(h.oss.running.param(param+"_status"), `"idle"`) })
+}
+
+// repair is strake check --repair, after which what it has put into lost+found is removed.
+func (r *run) repair() {
+	r.note("strake check --repair")
+	m := r.mounts[0]
+	r.check(m, true) // What it leaves are lost files, and the last check of the run finds those that stay.
+	if _, err := m.lookUp(background, lostAndFound); err == nil {
+		defer r.bounded("removing lost+found")()
+		r.succeed("removing lost+found", m.removeTree(lostAndFound))
+		r.purgeTrash(virtual.TrashRequest{Path: []byte(lostAndFound)})
+	}
+}
+
+// restore replaces the MDT by its backup. An OST may be lost with it, and others may come up late.
+func (r *run) restore() func() {
+	if !r.model.HasBackup() || !r.untroubled() {
+		return nil
+	}
+	return func() {
+		r.syncMounts()
+		r.note("FAULT: the MDT is lost, and is restored from its backup")
+		r.enter(afterRestore)
+		for _, h := range r.mdsHosts() {
+			r.stop(killed, h.mds)
+			h.mds = nil
+		}
+		r.model.Restore()
+		clear(r.copies) // The backup has not seen where their OSTs have come since.
+		late := slices.Clone(r.hosts)
+		r.random.Shuffle(len(late), func(i, k int) { late[i], late[k] = late[k], late[i] })
+		if r.chance(40) {
+			r.destroyOST(late[len(late)-1])
+		}
+		for _, h := range late[:oneOf(r, 0, 1, 2)] {
+			r.note("FAULT: %s is stopped", h.ost)
+			r.stop(inOrder, h.oss)
+		}
+		first := r.hosts[0]
+		r.addMDS(first)
+		first.mds.stored = r.restoredDisk()
+		r.start(first.mds)
+		r.readSnapshotsEarly()
+		r.recover()
+	}
+}
+
+// restoredDisk is strake restore on an empty disk.
+func (r *run) restoredDisk() simdisk.Image {
+	disk, err := simdisk.Open(filepath.Join(r.dir, r.newName("restored")), simdisk.Image{}, simdisk.Options{})
+	r.must(err)
+	_, err = server.Restore(r.backup, filepath.Join(disk.Dir(), dataDir), nil)
+	r.succeed("strake restore", err)
+	image, err := disk.Image()
+	r.must(err)
+	return image
+}
+
+// readSnapshotsEarly reads all snapshots before a restore is settled. They may wait or fail, but never give other bytes.
+func (r *run) readSnapshotsEarly() {
+	m := r.newMount("early", false)
+	defer r.unmount(m)
+	time.Sleep(quietTime)
+	var readers sync.WaitGroup
+	for _, s := range r.model.Snapshots {
+		for _, at := range s.Tree.Paths(isFile) {
+			readers.Go(func() { r.checkIfReadable(m, inSnapshot(s, at), s.Tree[at]) })
+		}
+	}
+	readers.Wait()
+}
+
+// settleOrphans follows health's advice about a restore, and about objects that no file lists: steps 6 and 7 of a restore.
+func (r *run) settleOrphans() {
+	const param = "mdt.*.restored"
+	isDue := func() bool {
+		hasOrphans := slices.ContainsFunc(r.mds().health().Health.Findings, func(f admin.Finding) bool { return f.Kind == admin.KindOrphans })
+		return hasOrphans || r.mds().param(param) != ""
+	}
+	if !isDue() {
+		return
+	}
+	// The MDT refuses to destroy an orphan that may be the last copy of a file.
+	if r.chance(50) {
+		r.note("lctl restored --destroy-orphans: %v", r.mds().setParam(param, "destroy"))
+		time.Sleep(reportTime)
+	}
+	if isDue() {
+		r.note("lctl restored --keep-orphans")
+		var refusal error
+		decided := eventually(func() bool {
+			refusal = r.mds().setParam(param, "keep")
+			return refusal == nil || !isDue()
+		})
+		if !decided {
+			r.fail(neverHeals, "lctl restored: %v", refusal)
+		}
+	}
+	r.await("the end of lctl restored", func() bool { return !isDue() })
+	r.repair()
+}
+
+// losses are the files that have turned out unreadable, or that a restore has spliced.
+type losses struct {
+	live      []string        // paths
+	snapshots map[string]bool // names
+	// listable has the FIDs that may be listed as damaged, and unreadable those of live files that must be.
+	listable, unreadable map[string]bool
+}
+
+// findLosses reads all files that the model does not vouch for.
+func (r *run) findLosses() losses {
+	for _, i := range slices.Clone(r.model.Trash) {
+		if i.Trust != model.Sound {
+			r.takeFromTrash(i)
+		}
+	}
+	m := r.newMount("auditor", false)
+	defer r.unmount(m)
+	found := losses{snapshots: map[string]bool{}, listable: map[string]bool{}, unreadable: map[string]bool{}}
+	isDoubtful := func(i *model.Inode) bool { return isFile(i) && i.Trust != model.Sound }
+	for _, at := range r.model.Live.Paths(isDoubtful) {
+		i := r.model.Live[at]
+		if !r.checkIfReadable(m, at, i) {
+			found.unreadable[i.ID] = true
+		} else if i.Trust != model.Unspecified {
+			continue
+		}
+		found.live = append(found.live, at)
+		found.listable[i.ID] = true
+	}
+	for _, s := range r.model.Snapshots {
+		for _, at := range s.Tree.Paths(isFile) {
+			i := s.Tree[at]
+			if (s.Gone || isDoubtful(i)) && !r.checkIfReadable(m, inSnapshot(s, at), i) {
+				found.snapshots[s.Name] = true
+				found.listable[i.ID] = found.listable[i.ID] || !s.Gone
+			}
+		}
+		if s.Gone {
+			r.enter(withGoneSnapshot)
+			found.snapshots[s.Name] = true
+		}
+	}
+	return found
+}
+
+// removeLosses checks that the lists of damaged files are exact, and removes what is lost.
+func (r *run) removeLosses() {
+	if len(r.hostsWith(rolledBack)) > 0 {
+		r.repair()
+	}
+	found := r.findLosses()
+	r.checkLists(found)
+	for _, h := range r.hostsWith(rolledBack) {
+		if h.oss != nil && len(found.listable) > 0 {
+			r.note("lctl set_param obdfilter.%s.outdated=prefer", h.ost)
+			r.succeed("accepting old contents", h.oss.running.setParam("obdfilter.*.outdated", "prefer"))
+		}
+	}
+	r.removeFound(found)
+	r.checkTree(r.anyMount(), "", r.model.Live)
+	for _, h := range r.hostsWith(diskLost) {
+		r.replaceOST(h)
+		r.removeFound(r.findLosses()) // del_ost purges what snapshots have only there.
+	}
+	r.awaitSplicedDecided()
+	r.reportLossesOnce()
+	r.model.TrustSurvivors()
+}
+
+// awaitSplicedDecided waits until the MDT knows which files a restore has spliced. Until then a write can get a whole file listed.
+func (r *run) awaitSplicedDecided() {
+	const param = "mdt.*.spliced"
+	if !within(surveyTime, func() bool { return !strings.Contains(r.mds().param(param), "undecided") }) {
+		r.fail(staysUndecided, "%s", r.mds().param(param))
+	}
+}
+
+func (r *run) removeFound(found losses) {
+	for _, at := range found.live {
+		r.removeLostFile(at)
+	}
+	for _, name := range slices.Sorted(maps.Keys(found.snapshots)) {
+		r.dropSnapshot(name)
+	}
+}
+
+func (r *run) removeLostFile(at string) {
+	done := r.bounded("removing " + at)
+	r.note("%s is lost, and is removed", at)
+	r.succeed("removing "+at, r.mounts[0].remove(rootID, at, false))
+	done()
+	i := r.model.Live[at]
+	r.model.Unlink(at)
+	if entry, listed := r.checkTrash()[i.ID]; listed {
+		r.purgeTrash(requestFor(entry))
+		r.model.TakeFromTrash(i, "")
+	}
+}
+
+// checkLists waits until each unreadable file is listed, and no other that the model knows.
+func (r *run) checkLists(found losses) {
+	var serving []uint32
+	for _, h := range r.servingHosts() {
+		serving = append(serving, h.index)
+	}
+	var missing, sound []string
+	var isGreen bool
+	within(surveyTime, func() bool {
+		listed, err := r.mounts[0].damaged(serving)
+		r.succeed("lfs find --damaged", err)
+		sound = slices.DeleteFunc(slices.Sorted(maps.Keys(listed)), func(id string) bool { return found.listable[id] || !r.model.Knows(id) })
+		for _, h := range r.hostsWith(diskLost) {
+			for _, f := range r.usersOf(h) {
+				listed[f.String()] = true
+			}
+		}
+		missing = slices.DeleteFunc(slices.Sorted(maps.Keys(found.unreadable)), func(id string) bool { return listed[id] })
+		isGreen = len(found.unreadable) > 0 && r.mds().health().Exit == 0
+		return len(missing)+len(sound) == 0 && !isGreen
+	})
+	if len(sound) > 0 {
+		r.failUnlessKnown(soundListed, "lfs find --damaged lists %q", sound)
+	}
+	if len(missing) > 0 || isGreen {
+		r.fail(lossNotListed, "of the unreadable files %v these are not listed: %q; health: %s", found.unreadable, missing, sentences(r.mds().health()))
+	}
+}
+
+// usersOf is lctl drain --list. A run has fewer files than one page holds.
+func (r *run) usersOf(h *host) []fid.FID {
+	page := r.mds().drain(h.ost, admin.List)
+	r.succeed("drain --list", page.Err)
+	return page.FIDs
+}
+
+// replaceOST drains and removes a host's OST, which may be lost, and starts a new one in its failure domain.
+// The new one may come first, as after the swap of a disk, or last, as after the loss of a host.
+func (r *run) replaceOST(h *host) {
+	old := *h
+	replace := sync.OnceFunc(func() {
+		h.oss = newOSS(h)
+		r.startNewOST(h)
+		r.note("%s is new on %s", h.ost, h.name)
+		time.Sleep(reportTime)
+	})
+	if old.oss != nil || r.chance(50) {
+		replace()
+	}
+	r.emptyOST(&old)
+	if len(r.usersOf(&old)) > 0 { // Too few failure domains are left for some files.
+		replace()
+		r.emptyOST(&old)
+	}
+	done := r.bounded("del_ost")
+	r.note("lctl del_ost %s", old.ost)
+	r.enter(afterDelOST)
+	r.succeed("del_ost", r.mds().drain(old.ost, admin.Remove).Err)
+	done()
+	if old.oss != nil {
+		r.stop(inOrder, old.oss)
+	}
+	replace()
+	delete(r.copies, h)
+	r.model.DropBackup() // lctl drain advises a new one.
+}
+
+// emptyOST is lctl drain: the servers move what they can, and the rest is migrated through a mount.
+func (r *run) emptyOST(h *host) {
+	defer r.bounded("drain")()
+	r.note("lctl drain %s", h.ost)
+	moved := r.mds().drain(h.ost, admin.Move)
+	r.succeed("drain", moved.Err)
+	r.note("  %+v", moved.Moved)
+	m := r.mounts[0]
+	for _, f := range r.usersOf(h) {
+		paths := r.model.Live.Paths(func(i *model.Inode) bool { return i.ID == f.String() })
+		if len(paths) == 0 {
+			continue
+		}
+		l, err := m.session.Layout(background, as(rootID), f)
+		r.succeed("lfs getstripe "+paths[0], err)
+		err = m.migrate(paths[0], new(l.Without(layout.OSTIndex(h.index))))
+		r.note("  %s is migrated: %v", paths[0], err)
+		switch i := r.model.Live[paths[0]]; {
+		case err == nil:
+			r.model.Migrate(i, i.Survives)
+		case i.Trust != model.Sound: // It was readable, since none of its bytes lay in the object that is lost.
+			for _, at := range paths {
+				r.removeLostFile(at)
+			}
+		}
+	}
+}

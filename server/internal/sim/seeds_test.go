@@ -1,0 +1,201 @@
+package sim
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	seedVariable  = "STRAKE_SEED"
+	seedsVariable = "STRAKE_SIM_SEEDS"
+	// dirVariable makes a process run one seed, with its disks in that directory.
+	dirVariable = "STRAKE_SIM_DIR"
+	// strictVariable ends that seed at the first known fault.
+	strictVariable = "STRAKE_SIM_STRICT"
+
+	stepsPerSeed = 200
+	// defaultSeeds is how many new seeds a run without -short takes.
+	defaultSeeds = 20
+	// historyShown is how many of the last lines of its history a failure prints.
+	historyShown = 30
+)
+
+// shortSeeds run under -short. Together they have every operation.
+func shortSeeds() []uint64 { return []uint64{1} }
+
+// TestSeeds runs seeds, each in a process of its own. A seed may fail only with a known fault.
+func TestSeeds(t *testing.T) {
+	if dir := os.Getenv(dirVariable); dir != "" {
+		var clock clockWatch
+		go clock.watch()
+		synctest.Test(t, func(t *testing.T) {
+			go clock.tick()
+			simulate(numberIn(t, seedVariable), stepsPerSeed, dir, os.Getenv(strictVariable) == "true")
+		})
+	}
+	seeds := chosenSeeds(t)
+	for _, seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			o := runSeed(t, seed, false)
+			switch known, isKnown := explain(o.verdict); {
+			case o.Violation == "":
+				t.Log(o.summary())
+			case isKnown && len(seeds) > 1:
+				t.Logf("%s; it ends with the known fault %q", o.summary(), known.name)
+			case isKnown:
+				t.Logf("%s\nThis is the known fault %q.", o.report(t), known.name)
+			default:
+				t.Error(o.report(t))
+			}
+		})
+	}
+}
+
+// TestKnownFaults runs the seed of each known fault, which must still show it.
+func TestKnownFaults(t *testing.T) {
+	for _, k := range knownFaults() {
+		t.Run(k.name, func(t *testing.T) {
+			t.Parallel()
+			if o := runSeed(t, k.seed, true); !k.explains(o.verdict) {
+				t.Errorf("want %q; if that fault is mended, take it out of knownFaults\n%s", k.violation, o.report(t))
+			}
+		})
+	}
+}
+
+// chosenSeeds returns SEEDS seeds from SEED on. Without SEED the first is random.
+func chosenSeeds(t *testing.T) (seeds []uint64) {
+	first := uint64(rand.Uint32())
+	count := uint64(defaultSeeds)
+	switch {
+	case os.Getenv(seedVariable) != "":
+		first = numberIn(t, seedVariable)
+		count = 1
+	case os.Getenv(seedsVariable) == "" && testing.Short():
+		return shortSeeds()
+	}
+	if os.Getenv(seedsVariable) != "" {
+		count = numberIn(t, seedsVariable)
+	}
+	if count == 0 {
+		t.Fatalf("%s is 0: give the number of seeds to run", seedsVariable)
+	}
+	for n := range count {
+		seeds = append(seeds, first+n)
+	}
+	return seeds
+}
+
+func numberIn(t *testing.T, variable string) uint64 {
+	n, err := strconv.ParseUint(os.Getenv(variable), 10, 64)
+	if err != nil {
+		t.Fatalf("%s is %q: give a whole number that is not negative", variable, os.Getenv(variable))
+	}
+	return n
+}
+
+// outcome is what the process of a seed has left.
+type outcome struct {
+	verdict
+	seed      uint64
+	output    string
+	processor time.Duration
+}
+
+// runSeed gives a seed a process, so that a crash or a stopped clock ends only that seed, and leaves its history.
+func runSeed(t *testing.T, seed uint64, strict bool) outcome {
+	binary, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), binary, "-test.run=^TestSeeds$", "-test.timeout=0")
+	cmd.Env = append(os.Environ(), fmt.Sprint(seedVariable, "=", seed), fmt.Sprint(strictVariable, "=", strict), dirVariable+"="+dirInMemory(t))
+	// One processor is the fastest, since the goroutines mostly wake each other.
+	cmd.Env = append(cmd.Env, "GOMAXPROCS=1", "GOGC=400")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	output, err := cmd.CombinedOutput()
+	if cmd.ProcessState == nil {
+		t.Fatal(err)
+	}
+	o := outcome{seed: seed, output: string(output), processor: cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()}
+	lines := o.lines(verdictPrefix)
+	if len(lines) == 0 || json.Unmarshal([]byte(lines[0]), &o.verdict) != nil {
+		o.verdict = verdict{Violation: crash, Text: fmt.Sprintf("%v: panic: %s", err, strings.Join(o.lines("panic: "), "; "))}
+	}
+	return o
+}
+
+// dirInMemory makes a directory on a tmpfs, or in TMPDIR if there is none with room, where flushes take longer.
+func dirInMemory(t *testing.T) string {
+	const shared, neededBytes = "/dev/shm", 2 << 30
+	parent := ""
+	var st unix.Statfs_t
+	if unix.Statfs(shared, &st) == nil && st.Bavail*uint64(st.Bsize) >= neededBytes && unix.Access(shared, unix.W_OK) == nil {
+		parent = shared
+	}
+	dir, err := os.MkdirTemp(parent, "strake-sim-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	resolved, err := filepath.EvalSymlinks(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resolved
+}
+
+// lines returns the lines of the output that have a prefix, without it.
+func (o outcome) lines(prefix string) (lines []string) {
+	for line := range strings.SplitSeq(o.output, "\n") {
+		if rest, found := strings.CutPrefix(line, prefix); found {
+			lines = append(lines, rest)
+		}
+	}
+	return lines
+}
+
+func (o outcome) summary() string {
+	text := fmt.Sprintf("seed %d: %d steps, %v of virtual time, %.1f s of processor time",
+		o.seed, o.Steps, o.Elapsed.Round(time.Second), o.processor.Seconds())
+	if len(o.Passed) > 0 {
+		text += fmt.Sprintf("; it has met the known faults %q", o.Passed)
+	}
+	return text
+}
+
+// report is the verdict with a short history. It saves the whole output, which has the servers' logs too.
+func (o outcome) report(t *testing.T) string {
+	history := o.lines(historyPrefix)
+	if len(history) > historyShown {
+		history = slices.Concat(history[:1], []string{"..."}, history[len(history)-historyShown:])
+	}
+	file, err := os.CreateTemp("", fmt.Sprintf("strake-seed-%d-*.log", o.seed))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	if _, err := file.WriteString(o.output); err != nil {
+		t.Error(err)
+	}
+	return fmt.Sprintf("%s\n%s\nVIOLATION in seed %d: %s %q: %s\nThe whole history, with the logs: %s\nTo run it again: make simulate SEED=%d",
+		o.summary(), strings.Join(history, "\n"), o.seed, o.Violation, o.Circumstances, o.Text, file.Name(), o.seed)
+}
