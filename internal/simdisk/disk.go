@@ -1,13 +1,3 @@
-// Package simdisk makes a directory behave as a disk of its own that can fill, lose power, rot and be rolled back. It needs no
-// privileges. The files are real ones, best on a tmpfs, so the code under test uses its usual system calls. No program links it.
-//
-// Words: a Disk is the directory as one process has it. An Image is what a disk holds at one moment, from which the next process
-// gets a Disk in a new directory. So a process that was killed cannot reach what its successor uses, though its goroutines live on.
-//
-// A power cut concerns the contents and sizes of the files below Options.Volatile. All other files, and all names and extended
-// attributes, are kept: package forgetfs tests the flushes of those.
-//
-// Lock order: Disk.mu is the only mutex, and is not held while time passes.
 package simdisk
 
 import (
@@ -106,7 +96,9 @@ func (d *Disk) Statfs(_ string, st *unix.Statfs_t) error {
 }
 
 // VolatileBytes returns the space that each file below Options.Volatile takes, by relative path.
-func (d *Disk) VolatileBytes() map[string]int64 { return d.allocated(filepath.Join(d.dir, d.o.Volatile)) }
+func (d *Disk) VolatileBytes() map[string]int64 {
+	return d.allocated(filepath.Join(d.dir, d.o.Volatile))
+}
 
 // allocated measures the files below dir. Those that vanish meanwhile are left out.
 func (d *Disk) allocated(dir string) map[string]int64 {

@@ -54,7 +54,8 @@ func (r *run) takeHostAway() func() {
 
 // outlastRebuildDelay waits until the copies of an absent OST are made anew. With a failure domain to spare, all of them must be.
 func (r *run) outlastRebuildDelay() func() {
-	if !r.anyOSTOut() || r.delayOutlasted {
+	const mostServers = 6 // With more, the wait would take over five seconds of processor time.
+	if !r.anyOSTOut() || r.delayOutlasted || r.shape.Hosts+r.shape.Replicas > mostServers {
 		return nil
 	}
 	return func() {

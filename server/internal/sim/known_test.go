@@ -7,23 +7,31 @@ const (
 	ofSnapshot          circumstance = "the file is of a snapshot"
 	afterBlackout       circumstance = "all hosts have lost power"
 	afterDelOST         circumstance = "an OST was removed"
-	afterFailedTruncate circumstance = "a truncate has failed"
+	justFailedTruncate  circumstance = "a truncate of the file has just failed"
 	afterLostDisk       circumstance = "an OST's disk was lost"
 	afterRestore        circumstance = "the MDT was restored"
 	afterRollback       circumstance = "an OST was rolled back"
 	migratingWithoutOST circumstance = "a file is being migrated while an OST is out"
 	withClone           circumstance = "a clone of an OST has run"
 	withCodingLag       circumstance = "files await coding while space is short"
+	withUnrepairable    circumstance = "health calls a file damaged in every copy"
 	withFullDisk        circumstance = "an OST is full"
 	withFullMDT         circumstance = "the MDT is full"
 	withGoneSnapshot    circumstance = "a restore has brought back a destroyed snapshot"
 )
 
-func (r *run) enterCodingLag() {
-	if leader := r.currentLeader(); leader != nil {
-		if coding := leader.mds.running.Redundancy().Coding; coding.Hurried && coding.WaitingFiles > 0 {
-			r.enter(withCodingLag)
-		}
+// enterHealerState enters the circumstances that the healer reports.
+func (r *run) enterHealerState() {
+	leader := r.currentLeader()
+	if leader == nil {
+		return
+	}
+	copies := leader.mds.running.Redundancy()
+	if copies.Coding.Hurried && copies.Coding.WaitingFiles > 0 {
+		r.enter(withCodingLag)
+	}
+	if copies.UnrepairableFiles > 0 {
+		r.enter(withUnrepairable)
 	}
 }
 
@@ -50,6 +58,8 @@ func knownFaults() []knownFault {
 		{name: "size on the MDT outlives a write", seed: 167, violation: staleSize, circumstances: []circumstance{afterBlackout}},
 		{name: "clone wins a failover", seed: 258, violation: cloneServes},
 		{name: "writer waits for coding that has no room", seed: 255, violation: hang, circumstances: []circumstance{withFullDisk, withCodingLag}},
+		{name: "readable snapshots keep health red", seed: 326, violation: neverHeals, circumstances: []circumstance{afterLostDisk, withUnrepairable}},
+		{name: "failed truncate leaves zeros", seed: 0, violation: wrongZeros, circumstances: []circumstance{withFullDisk, justFailedTruncate}},
 	}
 }
 

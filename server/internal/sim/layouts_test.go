@@ -81,7 +81,7 @@ func (s striping) encoded() []byte {
 // drawStriping draws one that the cluster's failure domains can carry, other than the default.
 func (r *run) drawStriping() striping {
 	choices := []striping{
-		{stripes: 1, copies: 1}, {stripes: 3, copies: 1},
+		{stripes: 1, copies: 1}, {stripes: 2, copies: 1}, {stripes: 3, copies: 1},
 		{stripes: 1, copies: 2}, {stripes: 2, copies: 2}, {stripes: 3, copies: 2}, {stripes: 1, copies: 3},
 		{code: layout.Code{Data: 2, Parity: 1}}, {code: layout.Code{Data: 2, Parity: 1}}, {code: layout.Code{Data: 2, Parity: 1}},
 		{code: layout.Code{Data: 3, Parity: 1}}, {code: layout.Code{Data: 2, Parity: 2}}, {code: layout.Code{Data: 4, Parity: 2}},

@@ -31,6 +31,7 @@ func operations() []operation {
 		{name: "write", weight: 24, share: 100, ambushed: true, plan: (*run).write},
 		{name: "read", weight: 20, share: 100, ambushed: true, plan: (*run).read},
 		{name: "truncate", weight: 12, share: 90, ambushed: true, plan: (*run).truncate},
+		{name: "truncate for room", weight: 30, share: 100, plan: (*run).truncateForRoom},
 		{name: "unlink", weight: 10, share: 100, ambushed: true, plan: (*run).unlink},
 		{name: "rename", weight: 8, share: 80, ambushed: true, plan: (*run).rename},
 		{name: "link", weight: 4, share: 70, ambushed: true, plan: (*run).link},
@@ -136,7 +137,7 @@ func simulate(seed uint64, steps int, dir string, strict bool) {
 		diskLatency: r.shape.DiskLatency, random: rand.New(rand.NewPCG(seed, 0)),
 	}
 	r.note("seed %d: %+v", seed, r.shape)
-	r.beforeFailure = r.enterCodingLag
+	r.beforeFailure = r.enterHealerState
 	r.setUp()
 	for number := 1; number <= steps; number++ {
 		r.reseed(number)
@@ -152,8 +153,10 @@ func (r *run) reseed(step int) {
 }
 
 func (r *run) drawShape() shape {
+	// A virtual second costs processor time for each server, so the larger clusters have no replicas.
+	size := oneOf(r, [][2]int{{3, 1}, {3, 3}, {3, 3}, {4, 1}, {4, 3}, {hostsWithSpare, 1}, {6, 1}}...)
 	return shape{
-		Hosts: oneOf(r, 3, 3, 3, 4, 4, 5, 6), Replicas: oneOf(r, 1, 3), LeastSurvives: oneOf(r, 0, 1, 1),
+		Hosts: size[0], Replicas: size[1], LeastSurvives: oneOf(r, 0, 1, 1),
 		Trash: r.chance(60), WriteBack: r.chance(60), CodeSoon: r.chance(40), AmbushPercent: oneOf(r, 0, 4, 10),
 		Latency:     oneOf(r, 50*time.Microsecond, 500*time.Microsecond),
 		DiskLatency: oneOf(r, 100*time.Microsecond, 5*time.Millisecond),

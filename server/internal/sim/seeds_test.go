@@ -29,6 +29,8 @@ const (
 	stepsPerSeed = 200
 	// defaultSeeds is how many new seeds a run without -short takes.
 	defaultSeeds = 20
+	// runsOfKnownSeed is how often a seed may miss its known fault. A seed does not fix which OSTs the MDT chooses for a file.
+	runsOfKnownSeed = 10
 	// historyShown is how many of the last lines of its history a failure prints.
 	historyShown = 30
 )
@@ -70,9 +72,14 @@ func TestKnownFaults(t *testing.T) {
 	for _, k := range knownFaults() {
 		t.Run(k.name, func(t *testing.T) {
 			t.Parallel()
-			if o := runSeed(t, k.seed, true); !k.explains(o.verdict) {
-				t.Errorf("want %q; if that fault is mended, take it out of knownFaults\n%s", k.violation, o.report(t))
+			var o outcome
+			for range runsOfKnownSeed {
+				if o = runSeed(t, k.seed, true); k.explains(o.verdict) {
+					t.Log(o.summary())
+					return
+				}
 			}
+			t.Errorf("want %q; if that fault is mended, take it out of knownFaults\n%s", k.violation, o.report(t))
 		})
 	}
 }

@@ -185,7 +185,8 @@ func (r *run) truncate() func() {
 			r.model.Change(i, i.Content.Truncate(size))
 			return
 		}
-		r.enter(afterFailedTruncate)
+		r.enter(justFailedTruncate)
+		defer r.leave(justFailedTruncate)
 		found, err := r.anyMount().stat(background, at)
 		r.succeed("stat after a failed truncate", err)
 		content, err := i.Content.AfterFailedTruncate(size, int(found.Size))
@@ -195,6 +196,14 @@ func (r *run) truncate() func() {
 		r.model.Change(i, content)
 		r.checkFile(r.anyMount(), at, i)
 	}
+}
+
+// truncateForRoom is what users do about a full disk.
+func (r *run) truncateForRoom() func() {
+	if !r.model.Has(model.Full) {
+		return nil
+	}
+	return r.truncate()
 }
 
 func (r *run) read() func() {
