@@ -40,6 +40,7 @@ const (
 	cloneServes     violation = "an old clone of an OST serves"
 	staysUndecided  violation = "whether files are spliced is never decided"
 	staleSize       violation = "the MDT trusts a size that the objects contradict"
+	snapshotsBlamed violation = "health reports damage until snapshots that are readable are destroyed"
 	neverHeals      violation = "the cluster does not heal"
 	checkFinds      violation = "check finds something"
 	spaceKept       violation = "space does not return"

@@ -14,7 +14,6 @@ const (
 	migratingWithoutOST circumstance = "a file is being migrated while an OST is out"
 	withClone           circumstance = "a clone of an OST has run"
 	withCodingLag       circumstance = "files await coding while space is short"
-	withUnrepairable    circumstance = "health calls a file damaged in every copy"
 	withFullDisk        circumstance = "an OST is full"
 	withFullMDT         circumstance = "the MDT is full"
 	withGoneSnapshot    circumstance = "a restore has brought back a destroyed snapshot"
@@ -30,9 +29,6 @@ func (r *run) enterHealerState() {
 	if copies.Coding.Hurried && copies.Coding.WaitingFiles > 0 {
 		r.enter(withCodingLag)
 	}
-	if copies.UnrepairableFiles > 0 {
-		r.enter(withUnrepairable)
-	}
 }
 
 // knownFault is a fault of the product that the simulation finds, and that is not mended yet.
@@ -47,18 +43,18 @@ type knownFault struct {
 
 func knownFaults() []knownFault {
 	return []knownFault{
-		{name: "trash purged for nothing", seed: 2, violation: trashPurged, circumstances: []circumstance{withFullDisk}},
-		{name: "set-ID program runs from a snapshot", seed: 9, violation: setIDInSnapshot},
-		{name: "del_ost purges files of snapshots", seed: 7, violation: unreadable, circumstances: []circumstance{ofSnapshot, afterLostDisk, afterDelOST}},
-		{name: "restore lists sound files as damaged", seed: 13, violation: soundListed, circumstances: []circumstance{withGoneSnapshot}},
+		{name: "trash purged for nothing", seed: 1010, violation: trashPurged, circumstances: []circumstance{withFullDisk}},
+		{name: "set-ID program runs from a snapshot", seed: 1014, violation: setIDInSnapshot},
+		{name: "del_ost purges files of snapshots", seed: 1007, violation: unreadable, circumstances: []circumstance{ofSnapshot, afterLostDisk, afterDelOST}},
+		{name: "restore lists sound files as damaged", seed: 1028, violation: soundListed, circumstances: []circumstance{withGoneSnapshot}},
 		{name: "migrate waits for a copy that is down", seed: 16, violation: hang, circumstances: []circumstance{migratingWithoutOST}},
 		{name: "restore forgets new parity", seed: 129, violation: unreadable, circumstances: []circumstance{afterRestore, afterLostDisk}},
-		{name: "del_ost purges readable files of the trash", seed: 148, violation: trashPurged, circumstances: []circumstance{afterLostDisk, afterDelOST}},
-		{name: "files stay undecided after del_ost", seed: 133, violation: staysUndecided, circumstances: []circumstance{afterRestore, afterDelOST}},
-		{name: "size on the MDT outlives a write", seed: 167, violation: staleSize, circumstances: []circumstance{afterBlackout}},
-		{name: "clone wins a failover", seed: 258, violation: cloneServes},
+		{name: "del_ost purges readable files of the trash", seed: 1066, violation: trashPurged, circumstances: []circumstance{afterLostDisk, afterDelOST}},
+		{name: "files stay undecided after del_ost", seed: 1051, violation: staysUndecided, circumstances: []circumstance{afterRestore, afterDelOST}},
+		{name: "size on the MDT outlives a write", seed: 1039, violation: staleSize, circumstances: []circumstance{afterBlackout}},
+		{name: "clone wins a failover", seed: 1115, violation: cloneServes},
 		{name: "writer waits for coding that has no room", seed: 255, violation: hang, circumstances: []circumstance{withFullDisk, withCodingLag}},
-		{name: "readable snapshots keep health red", seed: 326, violation: neverHeals, circumstances: []circumstance{afterLostDisk, withUnrepairable}},
+		{name: "readable snapshots keep health red", seed: 1120, violation: snapshotsBlamed},
 		{name: "failed truncate leaves zeros", seed: 0, violation: wrongZeros, circumstances: []circumstance{withFullDisk, justFailedTruncate}},
 	}
 }

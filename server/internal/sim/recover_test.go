@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -128,17 +129,30 @@ func (r *run) awaitTargets() {
 // awaitWhole waits until health finds nothing wrong, and tells the model. Precondition: no fault lasts.
 func (r *run) awaitWhole() {
 	r.awaitTargets()
-	var report health.Report
-	whole := eventually(func() bool {
-		p := r.mds()
-		report = p.health()
-		copies := p.Redundancy()
-		return r.groupIsComplete() && !needsAction(report) && copies.Counted && copies.DegradedFiles+copies.LostFiles == 0
-	})
-	if !whole {
-		r.fail(neverHeals, "%s\n%+v", sentences(report), r.mds().Redundancy())
+	if eventually(r.isWhole) {
+		r.model.Whole()
+		return
 	}
-	r.model.Whole()
+	complaint := fmt.Sprintf("%s\n%+v", sentences(r.mds().health()), r.mds().Redundancy())
+	if r.healthFinds(admin.KindFilesDamaged) && len(r.model.Snapshots) > 0 {
+		for _, s := range slices.Clone(r.model.Snapshots) {
+			r.dropSnapshot(s.Name)
+		}
+		if eventually(r.isWhole) {
+			r.fail(snapshotsBlamed, "%s", complaint)
+		}
+	}
+	r.fail(neverHeals, "%s", complaint)
+}
+
+func (r *run) isWhole() bool {
+	copies := r.mds().Redundancy()
+	hasAllCopies := copies.Counted && copies.DegradedFiles+copies.LostFiles == 0
+	return hasAllCopies && r.groupIsComplete() && !needsAction(r.mds().health())
+}
+
+func (r *run) healthFinds(kind admin.FindingKind) bool {
+	return slices.ContainsFunc(r.mds().health().Health.Findings, func(f admin.Finding) bool { return f.Kind == kind })
 }
 
 // needsAction reports whether health has a finding that is more than a hint, and does not just follow from what users do.
@@ -233,10 +247,7 @@ func (r *run) readSnapshotsEarly() {
 // settleOrphans follows health's advice about a restore, and about objects that no file lists: steps 6 and 7 of a restore.
 func (r *run) settleOrphans() {
 	const param = "mdt.*.restored"
-	isDue := func() bool {
-		hasOrphans := slices.ContainsFunc(r.mds().health().Health.Findings, func(f admin.Finding) bool { return f.Kind == admin.KindOrphans })
-		return hasOrphans || r.mds().param(param) != ""
-	}
+	isDue := func() bool { return r.healthFinds(admin.KindOrphans) || r.mds().param(param) != "" }
 	if !isDue() {
 		return
 	}
@@ -408,9 +419,13 @@ func (r *run) replaceOST(h *host) {
 	if old.oss != nil || r.chance(50) {
 		replace()
 	}
-	r.emptyOST(&old)
+	left := r.emptyOST(&old)
 	if len(r.usersOf(&old)) > 0 { // Too few failure domains are left for some files.
 		replace()
+		r.emptyOST(&old)
+	}
+	if left > 0 && old.oss != nil { // For a minute after an eviction, the servers move no file of one copy.
+		time.Sleep(time.Minute)
 		r.emptyOST(&old)
 	}
 	done := r.bounded("del_ost")
@@ -427,7 +442,8 @@ func (r *run) replaceOST(h *host) {
 }
 
 // emptyOST is lctl drain: the servers move what they can, and the rest is migrated through a mount.
-func (r *run) emptyOST(h *host) {
+// It returns how many files the servers have left.
+func (r *run) emptyOST(h *host) (left int64) {
 	defer r.bounded("drain")()
 	r.note("lctl drain %s", h.ost)
 	moved := r.mds().drain(h.ost, admin.Move)
@@ -452,4 +468,5 @@ func (r *run) emptyOST(h *host) {
 			}
 		}
 	}
+	return moved.Moved.FilesLeft
 }
