@@ -1,41 +1,32 @@
 // Package longlock has mutexes for locks that are held across a request, a commit or a timer.
 //
-// They behave as those of package sync do. The difference shows under testing/synctest: a goroutine that waits for a sync.Mutex
-// stops the virtual clock, so a holder that waits for that clock never returns. A goroutine that waits for one of these lets
-// the clock go on. Without contention each operation is one atomic instruction, and none allocates.
+// Under testing/synctest, a goroutine that waits for a sync.Mutex stops the virtual clock, so a holder that waits for that clock never
+// returns. A goroutine that waits for one of these lets the clock go on.
+//
+// Unlike those of package sync they never spin, and pass to the goroutine that has waited longest. So they are slower where many contend for
+// a short time. Without contention an operation takes a few atomic instructions. The first contention of a lock allocates.
 package longlock
 
-import (
-	"sync"
-	"sync/atomic"
-)
+import "sync/atomic"
 
-// semaphore counts permits, and serves those who wait in the order of their arrival. The zero value has none.
+// semaphore counts permits. The zero value has none.
 type semaphore struct {
-	mu       sync.Mutex
-	changed  sync.Cond
-	arrived  uint64 // guarded by mu
-	released uint64 // guarded by mu
+	permits atomic.Pointer[chan struct{}] // made at the first use, which keeps a lock small
 }
 
-func (s *semaphore) acquire() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.changed.L == nil {
-		s.changed.L = &s.mu
+func (s *semaphore) channel() chan struct{} {
+	if s.permits.Load() == nil {
+		permits := make(chan struct{}, writerBias) // Its elements take no memory.
+		s.permits.CompareAndSwap(nil, &permits)
 	}
-	s.arrived++
-	for ticket := s.arrived; s.released < ticket; {
-		s.changed.Wait()
-	}
+	return *s.permits.Load()
 }
+
+func (s *semaphore) acquire() { <-s.channel() }
 
 func (s *semaphore) release(permits int32) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.released += uint64(permits)
 	for range permits {
-		s.changed.Signal() // It wakes the goroutine that has waited longest, which has the lowest ticket.
+		s.channel() <- struct{}{}
 	}
 }
 
@@ -132,8 +123,10 @@ func (m *RWMutex) TryLock() bool {
 
 // Unlock undoes Lock, and admits the readers that have waited before the next writer.
 func (m *RWMutex) Unlock() {
-	if waiting := m.readers.Add(writerBias); waiting > 0 {
-		m.readerTurn.release(waiting)
+	waiting := m.readers.Add(writerBias)
+	if waiting >= writerBias {
+		panic("longlock: Unlock without Lock")
 	}
+	m.readerTurn.release(waiting)
 	m.writer.Unlock()
 }
