@@ -36,31 +36,43 @@ const deathSignal = syscall.Signal(44)
 // The child's standard input is a socket. Each byte on it carries the descriptor of one mount's abort file.
 type childWatcher struct {
 	log *slog.Logger
-	// socket starts the child when it is first called, and returns this process's end, which is never closed.
-	socket func() (int, error)
+
+	mu sync.Mutex
+	// socket is this process's end, or noChild. It is closed only when the child has gone. guarded by mu
+	socket int
 }
 
-func newChildWatcher(log *slog.Logger) childWatcher {
-	return childWatcher{log: log, socket: sync.OnceValues(startWatching)}
+const noChild = -1
+
+func newChildWatcher(log *slog.Logger) *childWatcher {
+	return &childWatcher{log: log, socket: noChild}
 }
 
-func (w childWatcher) Watch(m mounttab.Entry) {
+func (w *childWatcher) Watch(m mounttab.Entry) {
 	if err := w.watchMount(m); err != nil {
 		w.log.Warn("if this process is killed, its mounts may hang until umount -f", "error", err)
 	}
 }
 
-func (w childWatcher) watchMount(m mounttab.Entry) error {
+func (w *childWatcher) watchMount(m mounttab.Entry) error {
 	abort, err := mounttab.OpenAbort(m.Device)
 	if err != nil {
 		return err
 	}
 	defer abort.Close()
-	socket, err := w.socket()
-	if err != nil {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.socket != noChild {
+		if err := sendAbortFile(w.socket, abort); !errors.Is(err, unix.EPIPE) {
+			return err
+		}
+		w.log.Warn(watchName + " has ended: if this process is killed, its earlier mounts may hang until umount -f")
+		_ = unix.Close(w.socket)
+	}
+	if w.socket, err = startWatching(); err != nil {
 		return err
 	}
-	return sendAbortFile(socket, abort)
+	return sendAbortFile(w.socket, abort)
 }
 
 // sendAbortFile does not wait for the child: the descriptor stays in the socket even if this process dies.
@@ -77,7 +89,7 @@ func sendAbortFile(socket int, abort *os.File) error {
 func startWatching() (socket int, err error) {
 	ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return -1, os.NewSyscallError("socketpair", err)
+		return noChild, os.NewSyscallError("socketpair", err)
 	}
 	theirs := os.NewFile(uintptr(ends[1]), watchName)
 	defer theirs.Close()
@@ -91,7 +103,7 @@ func startWatching() (socket int, err error) {
 	}()
 	if err := <-started; err != nil {
 		_ = unix.Close(ends[0])
-		return -1, err
+		return noChild, err
 	}
 	return ends[0], nil
 }
