@@ -363,7 +363,7 @@ func TestWalkStaysWithinItsBudget(t *testing.T) {
 	n, memory := 20_000, uint64(160<<20)
 	switch {
 	case memoryRaceOn && testing.Short():
-		t.Skip("make test runs it without the race detector")
+		t.Skip("make test-ci runs it without the race detector")
 	case memoryRaceOn:
 		n = perFolder
 	case memorySoak():

@@ -82,18 +82,40 @@ func (p *pairing) confirm(ctx context.Context, spells ...spell) error {
 	if p.minutes == 0 {
 		return nil
 	}
-	for _, s := range spells {
-		for _, c := range s.feeds {
-			wanted := max(2*len(c.Rounds), leastRounds)
-			// A spell may add no round, so the spells are bounded too.
-			for n := 0; n < wanted && len(c.Rounds) < wanted && c.belowBar() && ctx.Err() == nil; n++ {
-				if err := p.runSpell(s); err != nil {
-					return err
-				}
+	// A spell feeds several ratios, so the rounds for one can take another below its bar.
+	confirmed := map[*comparison]bool{}
+	for {
+		s, c := firstLow(spells, confirmed)
+		if c == nil || ctx.Err() != nil {
+			break
+		}
+		confirmed[c] = true
+		wanted := max(2*len(c.Rounds), leastRounds)
+		// A spell may add no round, so the spells are bounded too.
+		for n := 0; n < wanted && len(c.Rounds) < wanted && c.belowBar() && ctx.Err() == nil; n++ {
+			if err := p.runSpell(s); err != nil {
+				return err
 			}
 		}
 	}
+	for c := range confirmed {
+		if c.belowBar() { // It fails also if its spells have given too few rounds.
+			c.Holds = false
+		}
+	}
 	return ctx.Err()
+}
+
+// firstLow returns a comparison that lies below its bar and is not among those to skip, with its spell. Without one the comparison is nil.
+func firstLow(spells []spell, skip map[*comparison]bool) (spell, *comparison) {
+	for _, s := range spells {
+		for _, c := range s.feeds {
+			if c.belowBar() && !skip[c] {
+				return s, c
+			}
+		}
+	}
+	return spell{}, nil
 }
 
 // decide is settle, and then confirm.

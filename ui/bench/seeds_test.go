@@ -241,7 +241,7 @@ func TestSeeds(t *testing.T) {
 		t.Skip("needs root and /dev/fuse")
 	}
 	if raceOn && testing.Short() {
-		t.Skip("takes minutes under the race detector; make test runs it without")
+		t.Skip("takes minutes under the race detector; make test-full runs it without")
 	}
 	t.Setenv("GORACE", "atexit_sleep_ms=0") // Forty processes would each sleep for a second.
 	var out bytes.Buffer
