@@ -15,8 +15,8 @@ import (
 
 const maxSnapshots = 4
 
-// obeyed reports whether a command has succeeded. It may be refused or interrupted only while something is wrong.
-func (r *run) obeyed(what string, err error) bool {
+// commandSucceeded reports whether a command has succeeded. It may be refused or interrupted only while something is wrong.
+func (r *run) commandSucceeded(what string, err error) bool {
 	if err != nil && (r.ambush != nil || !r.untroubled()) {
 		r.note("  %s fails: %v", what, err)
 		return false
@@ -35,7 +35,7 @@ func (r *run) makeSnapshot() func() {
 		r.note("lctl snapshot_create -n %s", name)
 		_, err := r.mds().Snapshots(background, snapshots.Order{Verb: snapshots.Create, Name: name})
 		done()
-		if !r.obeyed("snapshot_create", err) {
+		if !r.commandSucceeded("snapshot_create", err) {
 			r.outlastAmbush()
 			if !slices.Contains(r.snapshotNames(), name) {
 				return
@@ -131,7 +131,8 @@ func (r *run) migrate() func() {
 		}
 		defer r.bounded("migrate")()
 		r.note("%v: lfs migrate %v %s", m, s, at)
-		if r.obeyed("migrate", m.migrate(at, s.template())) {
+		if r.commandSucceeded("migrate", m.migrate(at, s.template())) {
+			r.hasCode[i.ID] = r.hasCode[i.ID] || s.hasCode()
 			r.model.Migrate(i, s.survives())
 		}
 	}
@@ -169,7 +170,7 @@ func (r *run) addMirror() func() {
 			r.note("  it fails: %v", err)
 			return
 		}
-		if r.obeyed("mirror extend", err) && r.obeyed("waiting for the mirror", m.resync(r.fidOf(i))) {
+		if r.commandSucceeded("mirror extend", err) && r.commandSucceeded("waiting for the mirror", m.resync(r.fidOf(i))) {
 			r.model.Remirror(i, i.Survives+1)
 		}
 	}
@@ -186,7 +187,7 @@ func (r *run) deleteMirror() func() {
 		defer r.bounded("mirror delete")()
 		r.note("%v: lfs mirror delete of mirror number %d of %s", m, which+1, at)
 		err := m.setMirrors(r.fidOf(i), func(mirrors []layout.Mirror) []layout.Mirror { return slices.Delete(mirrors, which, which+1) })
-		if r.obeyed("mirror delete", err) {
+		if r.commandSucceeded("mirror delete", err) {
 			r.model.Remirror(i, i.Survives-1)
 		}
 	}
@@ -204,7 +205,7 @@ func (r *run) drain() func() {
 		defer r.bounded("drain")()
 		r.note("lctl drain %s", h.ost)
 		moved := r.mds().drain(h.ost, admin.Move)
-		r.obeyed("drain", moved.Err)
+		r.commandSucceeded("drain", moved.Err)
 		r.note("  %+v", moved.Moved)
 	}
 }
@@ -226,7 +227,7 @@ func (r *run) rebalance() func() {
 		defer r.bounded("rebalance")()
 		r.note("lctl rebalance")
 		moved := r.mds().execute(admin.Job{Kind: admin.RebalanceJob}, admin.Command{Verb: admin.Rebalance})
-		r.obeyed("rebalance", moved.Err)
+		r.commandSucceeded("rebalance", moved.Err)
 		r.note("  %+v", moved.Moved)
 	}
 }
@@ -240,16 +241,16 @@ func (r *run) maintain() func() {
 	return func() {
 		order := func(verb maintenance.Verb) maintenance.Verdict {
 			defer r.bounded("maintenance")()
-			verdict, err := r.mds().Maintain(background, maintenance.Order{Verb: verb, Host: h.name, By: "the simulation"})
+			reply, err := r.mds().Maintain(background, maintenance.Order{Verb: verb, Host: h.name, By: "the simulation"})
 			r.succeed("maintenance "+string(verb), err)
-			return verdict
+			return reply
 		}
 		if r.anyOSTOut() {
 			time.Sleep(quietTime) // No answer can allow for a host that has only just fallen silent.
 		}
 		r.note("lctl maintenance enter %s", h.name)
-		if verdict := order(maintenance.Enter); len(verdict.Obstacles) > 0 {
-			r.note("  it is refused: %q", verdict.Obstacles)
+		if reply := order(maintenance.Enter); len(reply.Obstacles) > 0 {
+			r.note("  it is refused: %q", reply.Obstacles)
 			return
 		}
 		r.halt(inOrder, h)
@@ -307,6 +308,32 @@ func (r *run) limitQuota() func() {
 		uid := oneOf(r, users()...)
 		usage := r.quotaOf(uid)
 		r.model.Limit(uid)
-		r.setQuota(uid, usage.Bytes+oneOf[uint64](r, 1024, maxFileBytes, 4*maxFileBytes), usage.Inodes+oneOf[uint64](r, 1, 100))
+		bytes := usage.Bytes + oneOf[uint64](r, 1024, maxFileBytes, 4*maxFileBytes)
+		spareInodes := oneOf[uint64](r, 1, 100)
+		r.setQuota(uid, bytes, usage.Inodes+spareInodes)
+		if spareInodes == 1 {
+			r.exceedInodeLimit(uid, int(usage.Inodes+spareInodes))
+		}
+	}
+}
+
+// exceedInodeLimit makes directories until quota refuses one, and removes them again.
+func (r *run) exceedInodeLimit(uid uint32, limit int) {
+	defer r.bounded("exceeding a limit of inodes")()
+	m := r.mounts[0]
+	var made []string
+	for {
+		at := r.newName("quota")
+		if _, err := m.mkdir(uid, at, 0o700); !r.metadataCallSucceeded("mkdir", uid, err) {
+			break
+		}
+		made = append(made, at)
+		if owned := r.model.Live.Owned(uid) + len(made); owned > limit {
+			r.fail(quotaExceeded, "user %d has %d inodes, and a limit of %d", uid, owned, limit)
+		}
+	}
+	for _, at := range made {
+		r.succeed("rmdir", m.remove(uid, at, true))
+		r.purgeTrash(virtual.TrashRequest{Path: []byte(at)})
 	}
 }

@@ -26,15 +26,24 @@ const (
 
 func inSnapshot(s *model.Snapshot, at string) string { return path.Join(snapshotsDir, s.Name, at) }
 
+// mayFail reports whether a call on a file's data may fail or wait for another reason than a lack of room.
+func (r *run) mayFail(i *model.Inode) bool {
+	mayBeOutOfReach := r.anyOSTOut() || r.ambush != nil || r.model.Has(model.Destructive)
+	return mayBeOutOfReach && r.model.Overwhelmed(i)
+}
+
 // checkFile reads a file, live or of a snapshot, and reports whether it was readable. It must be unless the model excuses it.
 func (r *run) checkFile(m *mount, at string, i *model.Inode) bool {
-	if i.Trust != model.Sound || r.model.Overwhelmed(i) {
+	if i.Trust != model.Sound || r.mayFail(i) {
 		return r.checkIfReadable(m, at, i)
 	}
 	defer r.bounded("reading " + at)()
 	data, err := m.readFile(background, at)
 	if err != nil {
 		r.enterPlace(at)
+		if r.hasCode[i.ID] {
+			r.enter(ofCodedFile)
+		}
 		r.fail(unreadable, "%v: %s (%s) survives %d failures, and has met %v: %v", m, at, i.ID, i.Survives, r.model.Failures(), err)
 	}
 	r.checkBytes(m, at, i, data)
@@ -88,7 +97,7 @@ func (r *run) checkTree(m *mount, top string, want model.Tree) {
 		r.fail(wrongNames, "%v: /%s has %q, want %q", m, top, got, paths)
 	}
 	for _, at := range paths {
-		if i := want[at]; i.Trust == model.Sound && !r.model.Overwhelmed(i) {
+		if i := want[at]; i.Trust == model.Sound && !r.mayFail(i) {
 			if isFile(i) {
 				r.checkFile(m, path.Join(top, at), i)
 			}

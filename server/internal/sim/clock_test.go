@@ -47,10 +47,10 @@ func (w *clockWatch) watch() {
 		switch {
 		case stuckLooks == 3:
 			fmt.Printf("%s\n", stacks)
-			exitWith(verdict{Violation: clockStopped, Text: fmt.Sprintf("a deadlock, or a mutex that needs package longlock, at %q", waiters)})
+			exitWith(result{Violation: clockStopped, Text: fmt.Sprintf("a deadlock, or a mutex that needs package longlock, at %q", waiters)})
 		case processorTime()-usedThen > spinLimit:
 			fmt.Printf("%s\n", stacks)
-			exitWith(verdict{Violation: hang, Text: "goroutines run without ever waiting"})
+			exitWith(result{Violation: hang, Text: "goroutines run without ever waiting"})
 		}
 	}
 }

@@ -144,7 +144,6 @@ func (r *run) fillMDT() func() {
 		return nil
 	}
 	return func() {
-		r.enter(withFullMDT)
 		for _, h := range r.mdsHosts() {
 			r.model.Fail(h.name, model.MDTFull)
 		}

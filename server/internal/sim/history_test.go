@@ -19,7 +19,7 @@ var background = context.Background()
 const (
 	historyPrefix = "history "
 	logPrefix     = "log "
-	verdictPrefix = "verdict "
+	resultPrefix  = "result "
 )
 
 // violation is a kind of wrong behaviour.
@@ -41,6 +41,7 @@ const (
 	staysUndecided  violation = "whether files are spliced is never decided"
 	staleSize       violation = "the MDT trusts a size that the objects contradict"
 	snapshotsBlamed violation = "health reports damage until snapshots that are readable are destroyed"
+	quotaExceeded   violation = "a quota limit is exceeded"
 	neverHeals      violation = "the cluster does not heal"
 	checkFinds      violation = "check finds something"
 	spaceKept       violation = "space does not return"
@@ -55,21 +56,21 @@ const (
 // circumstance is something that held when a run failed. Known faults are recognised by them.
 type circumstance string
 
-// verdict is how a run has ended.
-type verdict struct {
+// result is how a run has ended.
+type result struct {
 	// Violation is empty if the run has passed.
 	Violation     violation
 	Text          string
 	Circumstances []circumstance
 	Steps         int
 	Elapsed       time.Duration // in virtual time
-	// Passed names the known faults that the run has met and gone on after.
-	Passed []string
+	// KnownFaultsMet names the known faults that the run has met and gone on after.
+	KnownFaultsMet []string
 	// Operations counts the steps by their names.
 	Operations map[string]int
 }
 
-// history prints what happens, and ends the run's process with its verdict. It is safe for concurrent use.
+// history prints what happens, and ends the run's process with its result. It is safe for concurrent use.
 type history struct {
 	began time.Time
 	// strict ends the run at every known fault.
@@ -79,7 +80,7 @@ type history struct {
 
 	mu            sync.Mutex
 	steps         int                   // guarded by mu
-	passed        map[string]bool       // guarded by mu
+	faultsMet     map[string]bool       // guarded by mu
 	operations    map[string]int        // guarded by mu
 	circumstances map[circumstance]bool // guarded by mu
 }
@@ -87,7 +88,7 @@ type history struct {
 func newHistory(strict bool) *history {
 	return &history{
 		began: time.Now(), strict: strict, beforeFailure: func() {},
-		passed: map[string]bool{}, operations: map[string]int{}, circumstances: map[circumstance]bool{},
+		faultsMet: map[string]bool{}, operations: map[string]int{}, circumstances: map[circumstance]bool{},
 	}
 }
 
@@ -136,7 +137,7 @@ func (h *history) holds(c circumstance) bool {
 func (h *history) fail(v violation, format string, args ...any) {
 	h.beforeFailure()
 	if v == hang {
-		_ = pprof.Lookup("goroutine").WriteTo(os.Stdout, 1) // The verdict stands without it.
+		_ = pprof.Lookup("goroutine").WriteTo(os.Stdout, 1) // The result stands without it.
 	}
 	h.end(v, fmt.Sprintf(format, args...))
 }
@@ -144,9 +145,9 @@ func (h *history) fail(v violation, format string, args ...any) {
 // failUnlessKnown is fail for a violation that leaves the model true. The run goes on after a known fault, which would else hide others.
 func (h *history) failUnlessKnown(v violation, format string, args ...any) {
 	h.mu.Lock()
-	known, isKnown := explain(h.verdictLocked(v, ""))
+	known, isKnown := explain(h.resultLocked(v, ""))
 	if isKnown && !h.strict {
-		h.passed[known.name] = true
+		h.faultsMet[known.name] = true
 	}
 	h.mu.Unlock()
 	if !isKnown || h.strict {
@@ -171,20 +172,20 @@ func (h *history) succeed(what string, err error) {
 
 // end exits the process, since the goroutines of killed servers need not end.
 func (h *history) end(v violation, text string) {
-	h.mu.Lock() // It is never unlocked, so that there is one verdict.
-	exitWith(h.verdictLocked(v, text))
+	h.mu.Lock() // It is never unlocked, so that there is one result.
+	exitWith(h.resultLocked(v, text))
 }
 
-func (h *history) verdictLocked(v violation, text string) verdict {
-	return verdict{
+func (h *history) resultLocked(v violation, text string) result {
+	return result{
 		Violation: v, Text: text, Circumstances: slices.Sorted(maps.Keys(h.circumstances)),
-		Steps: h.steps, Elapsed: h.elapsed(), Passed: slices.Sorted(maps.Keys(h.passed)), Operations: h.operations,
+		Steps: h.steps, Elapsed: h.elapsed(), KnownFaultsMet: slices.Sorted(maps.Keys(h.faultsMet)), Operations: h.operations,
 	}
 }
 
-func exitWith(v verdict) {
+func exitWith(v result) {
 	line, _ := json.Marshal(v) // It has texts and numbers.
-	fmt.Printf("\n%s%s\n", verdictPrefix, line)
+	fmt.Printf("\n%s%s\n", resultPrefix, line)
 	pprof.StopCPUProfile()
 	os.Exit(0)
 }

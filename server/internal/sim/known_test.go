@@ -5,6 +5,7 @@ import "slices"
 // Circumstances. They last until the next recovery has ended.
 const (
 	ofSnapshot          circumstance = "the file is of a snapshot"
+	ofCodedFile         circumstance = "the file has an erasure code"
 	afterBlackout       circumstance = "all hosts have lost power"
 	afterDelOST         circumstance = "an OST was removed"
 	justFailedTruncate  circumstance = "a truncate of the file has just failed"
@@ -15,7 +16,6 @@ const (
 	withClone           circumstance = "a clone of an OST has run"
 	withCodingLag       circumstance = "files await coding while space is short"
 	withFullDisk        circumstance = "an OST is full"
-	withFullMDT         circumstance = "the MDT is full"
 	withGoneSnapshot    circumstance = "a restore has brought back a destroyed snapshot"
 )
 
@@ -31,7 +31,7 @@ func (r *run) enterHealerState() {
 	}
 }
 
-// knownFault is a fault of the product that the simulation finds, and that is not mended yet.
+// knownFault is a fault of the product that the simulation finds, and that is not repaired yet.
 type knownFault struct {
 	name string
 	// seed shows it. The test fails when that seed passes, so that the entry goes with the fault.
@@ -48,19 +48,19 @@ func knownFaults() []knownFault {
 		{name: "del_ost purges files of snapshots", seed: 1007, violation: unreadable, circumstances: []circumstance{ofSnapshot, afterLostDisk, afterDelOST}},
 		{name: "restore lists sound files as damaged", seed: 1028, violation: soundListed, circumstances: []circumstance{withGoneSnapshot}},
 		{name: "migrate waits for a copy that is down", seed: 16, violation: hang, circumstances: []circumstance{migratingWithoutOST}},
-		{name: "restore forgets new parity", seed: 129, violation: unreadable, circumstances: []circumstance{afterRestore, afterLostDisk}},
+		{name: "restore forgets new parity", seed: 129, violation: unreadable, circumstances: []circumstance{afterRestore, afterLostDisk, ofCodedFile}},
 		{name: "del_ost purges readable files of the trash", seed: 1066, violation: trashPurged, circumstances: []circumstance{afterLostDisk, afterDelOST}},
 		{name: "files stay undecided after del_ost", seed: 1051, violation: staysUndecided, circumstances: []circumstance{afterRestore, afterDelOST}},
 		{name: "size on the MDT outlives a write", seed: 1039, violation: staleSize, circumstances: []circumstance{afterBlackout}},
-		{name: "clone wins a failover", seed: 1115, violation: cloneServes},
+		{name: "clone wins a failover", seed: 1115, violation: cloneServes, circumstances: []circumstance{withClone}},
 		{name: "writer waits for coding that has no room", seed: 255, violation: hang, circumstances: []circumstance{withFullDisk, withCodingLag}},
 		{name: "readable snapshots keep health red", seed: 1120, violation: snapshotsBlamed},
 		{name: "failed truncate leaves zeros", seed: 0, violation: wrongZeros, circumstances: []circumstance{withFullDisk, justFailedTruncate}},
 	}
 }
 
-// explain returns the first known fault that fits a verdict.
-func explain(v verdict) (knownFault, bool) {
+// explain returns the first known fault that fits a result.
+func explain(v result) (knownFault, bool) {
 	for _, k := range knownFaults() {
 		if k.explains(v) {
 			return k, true
@@ -69,7 +69,7 @@ func explain(v verdict) (knownFault, bool) {
 	return knownFault{}, false
 }
 
-func (k knownFault) explains(v verdict) bool {
+func (k knownFault) explains(v result) bool {
 	isMissing := func(c circumstance) bool { return !slices.Contains(v.Circumstances, c) }
 	return v.Violation == k.violation && !slices.ContainsFunc(k.circumstances, isMissing)
 }

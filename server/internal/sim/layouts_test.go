@@ -26,6 +26,8 @@ type striping struct {
 
 func (s striping) isDefault() bool { return s == striping{} }
 
+func (s striping) hasCode() bool { return !s.code.IsZero() }
+
 // survives is the number of failures that the manual promises.
 func (s striping) survives() int {
 	switch {

@@ -49,7 +49,7 @@ func (r *run) recover() {
 	for _, h := range r.hostsWith(rotten) {
 		r.scrub(h)
 	}
-	r.settleOrphans()
+	r.resolveOrphans()
 	if r.mayHaveLostData() {
 		r.removeLosses()
 	}
@@ -136,6 +136,7 @@ func (r *run) awaitWhole() {
 	complaint := fmt.Sprintf("%s\n%+v", sentences(r.mds().health()), r.mds().Redundancy())
 	if r.healthFinds(admin.KindFilesDamaged) && len(r.model.Snapshots) > 0 {
 		for _, s := range slices.Clone(r.model.Snapshots) {
+			r.checkTree(r.anyMount(), inSnapshot(s, ""), s.Tree)
 			r.dropSnapshot(s.Name)
 		}
 		if eventually(r.isWhole) {
@@ -244,12 +245,16 @@ func (r *run) readSnapshotsEarly() {
 	readers.Wait()
 }
 
-// settleOrphans follows health's advice about a restore, and about objects that no file lists: steps 6 and 7 of a restore.
-func (r *run) settleOrphans() {
+// resolveOrphans follows health's advice about a restore, and about objects that no file lists: steps 6 and 7 of a restore.
+func (r *run) resolveOrphans() {
 	const param = "mdt.*.restored"
 	isDue := func() bool { return r.healthFinds(admin.KindOrphans) || r.mds().param(param) != "" }
 	if !isDue() {
 		return
+	}
+	// Objects lose their file only if the MDT has lost changes that nobody replays, or if an OST has gone back in time.
+	if !slices.ContainsFunc([]circumstance{afterRestore, afterBlackout, afterRollback}, r.holds) {
+		r.fail(spaceKept, "objects have no file: %s", sentences(r.mds().health()))
 	}
 	// The MDT refuses to destroy an orphan that may be the last copy of a file.
 	if r.chance(50) {

@@ -102,6 +102,9 @@ type run struct {
 	mounts []*mount
 	names  int // how many have been made up
 
+	// hasCode tells by FID which files have or had an erasure code.
+	hasCode map[string]bool
+
 	// trouble is what lasts on each host until the next recovery.
 	trouble map[*host]trouble
 	// copies are earlier states of the OSTs' disks.
@@ -125,9 +128,9 @@ const (
 	rolledBack
 )
 
-// simulate runs a seed, and ends the process with its verdict. Precondition: it runs in a bubble of synctest.
+// simulate runs a seed, and ends the process with its result. Precondition: it runs in a bubble of synctest.
 func simulate(seed uint64, steps int, dir string, strict bool) {
-	r := &run{seed: seed, trouble: map[*host]trouble{}, copies: map[*host]simdisk.Image{}}
+	r := &run{seed: seed, hasCode: map[string]bool{}, trouble: map[*host]trouble{}, copies: map[*host]simdisk.Image{}}
 	r.reseed(0)
 	r.shape = r.drawShape()
 	table := slices.DeleteFunc(operations(), func(op operation) bool { return !r.chance(op.share) })

@@ -35,7 +35,7 @@ const (
 	historyShown = 30
 )
 
-// shortSeeds run under -short. Together they have every operation.
+// shortSeeds run under -short. They are chosen for many kinds of steps, and for running to their end.
 func shortSeeds() []uint64 { return []uint64{1} }
 
 // TestSeeds runs seeds, each in a process of its own. A seed may fail only with a known fault.
@@ -49,21 +49,48 @@ func TestSeeds(t *testing.T) {
 		})
 	}
 	seeds := chosenSeeds(t)
-	for _, seed := range seeds {
+	outcomes := make([]outcome, len(seeds))
+	t.Cleanup(func() { checkCoverage(t, outcomes) }) // It runs when all seeds have.
+	for n, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			o := runSeed(t, seed, false)
-			switch known, isKnown := explain(o.verdict); {
+			outcomes[n] = o
+			switch known, isKnown := explain(o.result); {
 			case o.Violation == "":
 				t.Log(o.summary())
-			case isKnown && len(seeds) > 1:
-				t.Logf("%s; it ends with the known fault %q", o.summary(), known.name)
-			case isKnown:
+			case !isKnown:
+				t.Error(o.report(t))
+			case len(seeds) == 1:
 				t.Logf("%s\nThis is the known fault %q.", o.report(t), known.name)
 			default:
-				t.Error(o.report(t))
+				t.Logf("%s; it ends with the known fault %q", o.summary(), known.name)
 			}
 		})
+	}
+}
+
+// checkCoverage fails if known faults have ended most seeds early, or if many seeds have never made an operation.
+func checkCoverage(t *testing.T, outcomes []outcome) {
+	const manySeeds = 200
+	endedEarly := 0
+	made := map[string]int{}
+	for _, o := range outcomes {
+		if _, isKnown := explain(o.result); isKnown {
+			endedEarly++
+		}
+		for name, count := range o.Operations {
+			made[name] += count
+		}
+	}
+	t.Logf("%d of %d seeds have ended at a known fault; the steps were %v", endedEarly, len(outcomes), made)
+	if endedEarly > 1 && 2*endedEarly >= len(outcomes) {
+		t.Error("known faults hide too much")
+	}
+	for _, op := range operations() {
+		if len(outcomes) >= manySeeds && made[op.name] == 0 {
+			t.Errorf("no seed has made the operation %q", op.name)
+		}
 	}
 }
 
@@ -74,12 +101,12 @@ func TestKnownFaults(t *testing.T) {
 			t.Parallel()
 			var o outcome
 			for range runsOfKnownSeed {
-				if o = runSeed(t, k.seed, true); k.explains(o.verdict) {
+				if o = runSeed(t, k.seed, true); k.explains(o.result) {
 					t.Log(o.summary())
 					return
 				}
 			}
-			t.Errorf("want %q; if that fault is mended, take it out of knownFaults\n%s", k.violation, o.report(t))
+			t.Errorf("want %q; if that fault is repaired, take it out of knownFaults\n%s", k.violation, o.report(t))
 		})
 	}
 }
@@ -117,7 +144,7 @@ func numberIn(t *testing.T, variable string) uint64 {
 
 // outcome is what the process of a seed has left.
 type outcome struct {
-	verdict
+	result
 	seed      uint64
 	output    string
 	processor time.Duration
@@ -139,9 +166,9 @@ func runSeed(t *testing.T, seed uint64, strict bool) outcome {
 		t.Fatal(err)
 	}
 	o := outcome{seed: seed, output: string(output), processor: cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()}
-	lines := o.lines(verdictPrefix)
-	if len(lines) == 0 || json.Unmarshal([]byte(lines[0]), &o.verdict) != nil {
-		o.verdict = verdict{Violation: crash, Text: fmt.Sprintf("%v: panic: %s", err, strings.Join(o.lines("panic: "), "; "))}
+	lines := o.lines(resultPrefix)
+	if len(lines) == 0 || json.Unmarshal([]byte(lines[0]), &o.result) != nil {
+		o.result = result{Violation: crash, Text: fmt.Sprintf("%v: panic: %s", err, strings.Join(o.lines("panic: "), "; "))}
 	}
 	return o
 }
@@ -183,13 +210,13 @@ func (o outcome) lines(prefix string) (lines []string) {
 func (o outcome) summary() string {
 	text := fmt.Sprintf("seed %d: %d steps, %v of virtual time, %.1f s of processor time",
 		o.seed, o.Steps, o.Elapsed.Round(time.Second), o.processor.Seconds())
-	if len(o.Passed) > 0 {
-		text += fmt.Sprintf("; it has met the known faults %q", o.Passed)
+	if len(o.KnownFaultsMet) > 0 {
+		text += fmt.Sprintf("; it has met the known faults %q", o.KnownFaultsMet)
 	}
 	return text
 }
 
-// report is the verdict with a short history. It saves the whole output, which has the servers' logs too.
+// report is the result with a short history. It saves the whole output, which has the servers' logs too.
 func (o outcome) report(t *testing.T) string {
 	history := o.lines(historyPrefix)
 	if len(history) > historyShown {

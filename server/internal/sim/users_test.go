@@ -93,8 +93,8 @@ func (r *run) lacksRoom(owner uint32, err error) bool {
 	return false
 }
 
-// changed reports whether a call on names or attributes has succeeded. Only a lack of room excuses its failure.
-func (r *run) changed(what string, owner uint32, err error) bool {
+// metadataCallSucceeded reports whether a call on names or attributes has succeeded. Only a lack of room excuses its failure.
+func (r *run) metadataCallSucceeded(what string, owner uint32, err error) bool {
 	if r.lacksRoom(owner, err) {
 		r.note("  %s fails: %v", what, err)
 		return false
@@ -103,13 +103,13 @@ func (r *run) changed(what string, owner uint32, err error) bool {
 	return true
 }
 
-// worked reports whether a call on a file's data has succeeded. More failures than the file survives also excuse its failure.
-func (r *run) worked(what string, i *model.Inode, err error) bool {
-	if err != nil && r.model.Overwhelmed(i) {
+// dataCallSucceeded reports whether a call on a file's data has succeeded. More failures than the file survives also excuse its failure.
+func (r *run) dataCallSucceeded(what string, i *model.Inode, err error) bool {
+	if err != nil && r.mayFail(i) {
 		r.note("  %s fails: %v", what, err)
 		return false
 	}
-	return r.changed(what, i.Owner, err)
+	return r.metadataCallSucceeded(what, i.Owner, err)
 }
 
 func (r *run) create() func() {
@@ -128,11 +128,12 @@ func (r *run) create() func() {
 		defer r.bounded("create")()
 		r.note("%v: user %d creates %s (%v) with %d bytes", m, i.Owner, at, s, len(data))
 		f, err := m.create(i.Owner, at, i.Mode, s.encoded())
-		if !r.worked("create", i, err) {
+		if !r.dataCallSucceeded("create", i, err) {
 			return
 		}
 		i.File = &model.File{ID: f.FID().String()}
 		r.note("  it is %s", i.ID)
+		r.hasCode[i.ID] = s.hasCode()
 		r.model.Create(at, i)
 		r.writeAndClose(f, i, 0, data)
 	}
@@ -149,7 +150,7 @@ func (r *run) write() func() {
 		defer r.bounded("write")()
 		r.note("%v: writes %d bytes at %d of %s", m, len(data), offset, at)
 		f, err := m.open(background, i.Owner, at, oneOf[uint32](r, syscall.O_WRONLY, syscall.O_RDWR))
-		if r.worked("open", i, err) {
+		if r.dataCallSucceeded("open", i, err) {
 			r.writeAndClose(f, i, offset, data)
 		}
 	}
@@ -159,12 +160,12 @@ func (r *run) write() func() {
 func (r *run) writeAndClose(f openFile, i *model.Inode, offset int, data []byte) {
 	withFsync := r.chance(50)
 	accepted, err := f.write(offset, data)
-	r.worked("write", i, err)
+	r.dataCallSucceeded("write", i, err)
 	stored := true
 	if withFsync {
-		stored = r.worked("fsync", i, f.fsync())
+		stored = r.dataCallSucceeded("fsync", i, f.fsync())
 	}
-	if closed := r.worked("close", i, f.close()); closed && stored {
+	if closed := r.dataCallSucceeded("close", i, f.close()); closed && stored {
 		r.model.Change(i, i.Content.Write(offset, data[:accepted]))
 	} else {
 		r.model.Change(i, i.Content.MaybeWrite(offset, data[:accepted]))
@@ -181,7 +182,7 @@ func (r *run) truncate() func() {
 		size := oneOf(r, 0, r.drawOffset(i.Content.Size()), r.drawOffset(maxFileBytes))
 		defer r.bounded("truncate")()
 		r.note("%v: truncates %s from %d to %d bytes", m, at, i.Content.Size(), size)
-		if r.worked("truncate", i, m.setattr(i.Owner, at, attr.ValidSize, attr.Attr{Size: uint64(size)})) {
+		if r.dataCallSucceeded("truncate", i, m.setattr(i.Owner, at, attr.ValidSize, attr.Attr{Size: uint64(size)})) {
 			r.model.Change(i, i.Content.Truncate(size))
 			return
 		}
@@ -227,7 +228,7 @@ func (r *run) unlink() func() {
 		m := r.anyMount()
 		defer r.bounded("unlink")()
 		r.note("%v: removes %s", m, at)
-		if r.changed("unlink", i.Owner, m.remove(i.Owner, at, false)) {
+		if r.metadataCallSucceeded("unlink", i.Owner, m.remove(i.Owner, at, false)) {
 			r.model.Unlink(at)
 		}
 	}
@@ -249,7 +250,7 @@ func (r *run) rename() func() {
 		m := r.anyMount()
 		defer r.bounded("rename")()
 		r.note("%v: renames %s to %s", m, from, to)
-		if r.changed("rename", i.Owner, m.rename(i.Owner, from, to)) {
+		if r.metadataCallSucceeded("rename", i.Owner, m.rename(i.Owner, from, to)) {
 			r.model.Rename(from, to)
 		}
 	}
@@ -265,7 +266,7 @@ func (r *run) link() func() {
 		to := r.newPath("l")
 		defer r.bounded("link")()
 		r.note("%v: links %s to %s", m, from, to)
-		if r.changed("link", i.Owner, m.link(i.Owner, from, to)) {
+		if r.metadataCallSucceeded("link", i.Owner, m.link(i.Owner, from, to)) {
 			r.model.Link(from, to)
 		}
 	}
@@ -281,7 +282,7 @@ func (r *run) mkdir() func() {
 		i := &model.Inode{Directory: true, Mode: 0o777, Owner: oneOf(r, users()...)}
 		defer r.bounded("mkdir")()
 		r.note("%v: makes the directory %s", m, at)
-		if a, err := m.mkdir(i.Owner, at, i.Mode); r.changed("mkdir", i.Owner, err) {
+		if a, err := m.mkdir(i.Owner, at, i.Mode); r.metadataCallSucceeded("mkdir", i.Owner, err) {
 			i.File = &model.File{ID: a.FID.String()}
 			r.model.Create(at, i)
 		}
@@ -301,7 +302,7 @@ func (r *run) setMode(mode uint32) func() {
 		m := r.anyMount()
 		defer r.bounded("chmod")()
 		r.note("%v: sets the mode of %s to %o", m, at, mode)
-		if r.changed("chmod", i.Owner, m.chmod(i.Owner, at, mode)) {
+		if r.metadataCallSucceeded("chmod", i.Owner, m.chmod(i.Owner, at, mode)) {
 			i.Mode = mode
 		}
 	}
@@ -317,9 +318,12 @@ func (r *run) resync() func() {
 		m := r.anyMount()
 		defer r.bounded("resync")()
 		r.note("%v: lfs mirror resync %s", m, at)
-		if err := m.resync(r.fidOf(i)); err != nil { // A snapshot may hold the coding back.
+		err := m.resync(r.fidOf(i))
+		if err != nil && r.hasCode[i.ID] && len(r.model.Snapshots) > 0 { // A snapshot may hold the coding back.
 			r.note("  it fails: %v", err)
+			return
 		}
+		r.commandSucceeded("resync", err)
 	}
 }
 

@@ -56,6 +56,17 @@ func (t Tree) Paths(keep func(*Inode) bool) []string {
 // Links counts the names of an inode.
 func (t Tree) Links(of *Inode) int { return len(t.Paths(func(i *Inode) bool { return i == of })) }
 
+// Owned counts the inodes of an owner.
+func (t Tree) Owned(owner uint32) int {
+	owned := map[*Inode]bool{}
+	for _, i := range t {
+		if i.Owner == owner {
+			owned[i] = true
+		}
+	}
+	return len(owned)
+}
+
 // copied copies each inode once, so that hard links stay links.
 func (t Tree) copied(copyOf func(*Inode) *Inode) Tree {
 	out := Tree{}
