@@ -13,6 +13,7 @@ const (
 	afterRestore        circumstance = "the MDT was restored"
 	afterRollback       circumstance = "an OST was rolled back"
 	migratingWithoutOST circumstance = "a file is being migrated while an OST is out"
+	repairedSinceBackup circumstance = "copies were repaired between the backup and the restore"
 	withClone           circumstance = "a clone of an OST has run"
 	withCodingLag       circumstance = "files await coding while space is short"
 	withFullDisk        circumstance = "an OST is full"
@@ -47,6 +48,7 @@ func knownFaults() []knownFault {
 		{name: "set-ID program runs from a snapshot", seed: 1014, violation: setIDInSnapshot},
 		{name: "del_ost purges files of snapshots", seed: 1007, violation: unreadable, circumstances: []circumstance{ofSnapshot, afterLostDisk, afterDelOST}},
 		{name: "restore lists sound files as damaged", seed: 1028, violation: soundListed, circumstances: []circumstance{withGoneSnapshot}},
+		{name: "restore calls a repaired file spliced", seed: 52, violation: soundListed, circumstances: []circumstance{repairedSinceBackup}},
 		{name: "migrate waits for a copy that is down", seed: 16, violation: hang, circumstances: []circumstance{migratingWithoutOST}},
 		{name: "restore forgets new parity", seed: 129, violation: unreadable, circumstances: []circumstance{afterRestore, afterLostDisk, ofCodedFile}},
 		{name: "del_ost purges readable files of the trash", seed: 1066, violation: trashPurged, circumstances: []circumstance{afterLostDisk, afterDelOST}},

@@ -37,6 +37,7 @@ func (r *run) recoverStep() func() {
 // recover ends all faults, waits until the cluster has healed, and compares everything with the model.
 func (r *run) recover() {
 	r.note("RECOVERY from %v", r.model.Failures())
+	r.damagedSinceBackup = r.damagedSinceBackup || r.model.Has(model.Destructive)
 	r.endFaults()
 	for _, h := range r.hostsWith(diskLost) {
 		r.note("lctl deactivate -P %s", h.ost)
@@ -196,6 +197,9 @@ func (r *run) restore() func() {
 		r.syncMounts()
 		r.note("FAULT: the MDT is lost, and is restored from its backup")
 		r.enter(afterRestore)
+		if r.damagedSinceBackup {
+			r.enter(repairedSinceBackup)
+		}
 		for _, h := range r.mdsHosts() {
 			r.stop(killed, h.mds)
 			h.mds = nil
@@ -398,6 +402,7 @@ func (r *run) checkLists(found losses) {
 	})
 	if len(sound) > 0 {
 		r.failUnlessKnown(soundListed, "lfs find --damaged lists %q", sound)
+		r.succeed("lctl restored --accept-spliced", r.mds().setParam("mdt.*.spliced", "accept"))
 	}
 	if len(missing) > 0 || isGreen {
 		r.fail(lossNotListed, "of the unreadable files %v these are not listed: %q; health: %s", found.unreadable, missing, sentences(r.mds().health()))

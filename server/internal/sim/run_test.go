@@ -113,6 +113,8 @@ type run struct {
 	ambush *ambush
 	// backup is the file of the model's backup.
 	backup string
+	// damagedSinceBackup says that an OST has rotted or was rolled back after the backup.
+	damagedSinceBackup bool
 	// delayOutlasted says that rebuild_delay has been waited for, which costs as much as all other steps, and so is done once.
 	delayOutlasted bool
 }
