@@ -122,10 +122,10 @@ func (c *comparison) judge() {
 
 func (c *comparison) meetsBar() bool {
 	enough := len(c.Rounds) >= leastRounds
-	if c.rule == byUpperLimit {
-		return !enough || !c.belowBar()
+	if c.rule == byEstimate {
+		return enough && c.interval().meets(c.Bar)
 	}
-	return enough && c.interval().meets(c.Bar)
+	return !enough || !c.belowBar()
 }
 
 // belowBar reports whether there is an interval, and all of it lies below the bar.
