@@ -169,7 +169,7 @@ func (r *run) snapshotNames() (names []string) {
 // audit compares everything, through a new mount without a cache and through one that has been in use.
 func (r *run) audit() {
 	r.note("everything is compared with the model")
-	fresh := r.newMount("auditor", false)
+	fresh := r.mountAfresh()
 	defer r.unmount(fresh)
 	for _, m := range []*mount{fresh, r.anyMount()} {
 		r.checkTree(m, "", r.model.Live)
@@ -183,6 +183,16 @@ func (r *run) audit() {
 		r.fail(wrongNames, "the snapshots are %q, want %q", got, want)
 	}
 	r.checkTrash()
+}
+
+// mountAfresh returns a mount without a cache, for unmount. There is one at a time.
+func (r *run) mountAfresh() *mount {
+	if r.auditor == nil {
+		r.auditor = r.newMount("auditor", false)
+	} else {
+		r.connect(r.auditor)
+	}
+	return r.auditor
 }
 
 func (r *run) unmount(m *mount) {

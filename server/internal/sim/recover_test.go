@@ -108,8 +108,9 @@ func (r *run) states() map[string]string {
 // awaitMDT waits until the MDT has ended its recovery.
 func (r *run) awaitMDT() {
 	r.await("the MDT", func() bool {
-		state := r.states()[mdtName]
-		return state == health.StateActive || state == health.StateFull
+		isOver := func(t server.TargetRecovery) bool { return t.Status == "COMPLETE" || t.Status == "INACTIVE" }
+		state := r.states()[mdtName] // It may be that of the start before.
+		return slices.ContainsFunc(r.mds().Recovery(), isOver) && (state == health.StateActive || state == health.StateFull)
 	})
 }
 
@@ -237,7 +238,7 @@ func (r *run) restoredDisk() simdisk.Image {
 
 // readSnapshotsEarly reads all snapshots before a restore is settled. They may wait or fail, but never give other bytes.
 func (r *run) readSnapshotsEarly() {
-	m := r.newMount("early", false)
+	m := r.mountAfresh()
 	defer r.unmount(m)
 	time.Sleep(quietTime)
 	var readers sync.WaitGroup
@@ -295,7 +296,7 @@ func (r *run) findLosses() losses {
 			r.takeFromTrash(i)
 		}
 	}
-	m := r.newMount("auditor", false)
+	m := r.mountAfresh()
 	defer r.unmount(m)
 	found := losses{snapshots: map[string]bool{}, listable: map[string]bool{}, unreadable: map[string]bool{}}
 	isDoubtful := func(i *model.Inode) bool { return isFile(i) && i.Trust != model.Sound }

@@ -97,10 +97,11 @@ type run struct {
 	seed  uint64
 	shape shape
 	// random is drawn anew for each step, so that a step that goes another way does not shift all later ones.
-	random *rand.Rand
-	model  *model.Model
-	mounts []*mount
-	names  int // how many have been made up
+	random  *rand.Rand
+	model   *model.Model
+	mounts  []*mount
+	auditor *mount // see mountAfresh
+	names   int    // how many have been made up
 
 	// hasCode tells by FID which files have or had an erasure code.
 	hasCode map[string]bool
@@ -130,15 +131,32 @@ const (
 	rolledBack
 )
 
-// simulate runs a seed, and ends the process with its result. Precondition: it runs in a bubble of synctest.
-func simulate(seed uint64, steps int, dir string, strict bool) {
+// trial says what a process is to run.
+type trial struct {
+	Seed uint64
+	// Only names the operations, instead of those that the seed would choose. A rare fault comes sooner among few.
+	Only []string
+	// Strict ends the run at every known fault.
+	Strict bool
+	// Dir gets the disks.
+	Dir string
+}
+
+const steps = 200
+
+// simulate runs a trial, and ends the process with its result. Precondition: it runs in a bubble of synctest.
+func simulate(t trial) {
+	seed := t.Seed
 	r := &run{seed: seed, hasCode: map[string]bool{}, trouble: map[*host]trouble{}, copies: map[*host]simdisk.Image{}}
 	r.reseed(0)
 	r.shape = r.drawShape()
 	table := slices.DeleteFunc(operations(), func(op operation) bool { return !r.chance(op.share) })
+	if len(t.Only) > 0 {
+		table = slices.DeleteFunc(operations(), func(op operation) bool { return !slices.Contains(t.Only, op.name) })
+	}
 	r.model = model.New(r.shape.Trash)
 	r.cluster = &cluster{
-		history: newHistory(strict), dir: dir, network: simnet.New(seed, r.shape.Latency),
+		history: newHistory(t.Strict), dir: t.Dir, network: simnet.New(seed, r.shape.Latency),
 		diskLatency: r.shape.DiskLatency, random: rand.New(rand.NewPCG(seed, 0)),
 	}
 	r.note("seed %d: %+v", seed, r.shape)
@@ -221,7 +239,8 @@ func (r *run) groupIsComplete() bool {
 
 // step draws operations until one is possible, and runs it.
 func (r *run) step(table []operation) {
-	for {
+	const mostDraws = 1000 // Among few operations, none may be possible.
+	for range mostDraws {
 		op := r.draw(table)
 		if op.ambushed && r.chance(r.shape.AmbushPercent) {
 			r.ambush = r.planAmbush()

@@ -21,12 +21,10 @@ import (
 const (
 	seedVariable  = "STRAKE_SEED"
 	seedsVariable = "STRAKE_SIM_SEEDS"
-	// dirVariable makes a process run one seed, with its disks in that directory.
-	dirVariable = "STRAKE_SIM_DIR"
-	// strictVariable ends that seed at the first known fault.
-	strictVariable = "STRAKE_SIM_STRICT"
+	onlyVariable  = "STRAKE_SIM_ONLY"
+	// trialVariable makes a process run one trial, which it has as JSON.
+	trialVariable = "STRAKE_SIM_TRIAL"
 
-	stepsPerSeed = 200
 	// defaultSeeds is how many new seeds a run without -short takes.
 	defaultSeeds = 20
 	// runsOfKnownSeed is how often a seed may miss its known fault. A seed does not fix which OSTs the MDT chooses for a file.
@@ -36,25 +34,32 @@ const (
 )
 
 // shortSeeds run under -short. They are chosen for many kinds of steps, and for running to their end.
-func shortSeeds() []uint64 { return []uint64{1} }
+func shortSeeds() []uint64 { return []uint64{124, 1232, 2257} }
 
 // TestSeeds runs seeds, each in a process of its own. A seed may fail only with a known fault.
 func TestSeeds(t *testing.T) {
-	if dir := os.Getenv(dirVariable); dir != "" {
+	if text := os.Getenv(trialVariable); text != "" {
+		var own trial
+		if err := json.Unmarshal([]byte(text), &own); err != nil {
+			t.Fatal(err)
+		}
 		var clock clockWatch
 		go clock.watch()
-		synctest.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(*testing.T) {
 			go clock.tick()
-			simulate(numberIn(t, seedVariable), stepsPerSeed, dir, os.Getenv(strictVariable) == "true")
+			simulate(own)
 		})
 	}
 	seeds := chosenSeeds(t)
+	only := chosenOperations(t)
 	outcomes := make([]outcome, len(seeds))
-	t.Cleanup(func() { checkCoverage(t, outcomes) }) // It runs when all seeds have.
+	if len(only) == 0 {
+		t.Cleanup(func() { checkCoverage(t, outcomes) }) // It runs when all seeds have.
+	}
 	for n, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			o := runSeed(t, seed, false)
+			o := runTrial(t, trial{Seed: seed, Only: only})
 			outcomes[n] = o
 			switch known, isKnown := explain(o.result); {
 			case o.Violation == "":
@@ -99,9 +104,12 @@ func TestKnownFaults(t *testing.T) {
 	for _, k := range knownFaults() {
 		t.Run(k.name, func(t *testing.T) {
 			t.Parallel()
+			if k.seed == noSeed {
+				t.Skip("no seed is known")
+			}
 			var o outcome
 			for range runsOfKnownSeed {
-				if o = runSeed(t, k.seed, true); k.explains(o.result) {
+				if o = runTrial(t, trial{Seed: k.seed, Only: k.only, Strict: true}); k.explains(o.result) {
 					t.Log(o.summary())
 					return
 				}
@@ -134,6 +142,21 @@ func chosenSeeds(t *testing.T) (seeds []uint64) {
 	return seeds
 }
 
+// chosenOperations returns those that ONLY names, with commas between them.
+func chosenOperations(t *testing.T) []string {
+	var all []string
+	for _, op := range operations() {
+		all = append(all, op.name)
+	}
+	only := strings.FieldsFunc(os.Getenv(onlyVariable), func(c rune) bool { return c == ',' })
+	for _, name := range only {
+		if !slices.Contains(all, name) {
+			t.Fatalf("%s names the operation %q: choose among %q", onlyVariable, name, all)
+		}
+	}
+	return only
+}
+
 func numberIn(t *testing.T, variable string) uint64 {
 	n, err := strconv.ParseUint(os.Getenv(variable), 10, 64)
 	if err != nil {
@@ -145,27 +168,31 @@ func numberIn(t *testing.T, variable string) uint64 {
 // outcome is what the process of a seed has left.
 type outcome struct {
 	result
-	seed      uint64
+	trial
 	output    string
 	processor time.Duration
 }
 
-// runSeed gives a seed a process, so that a crash or a stopped clock ends only that seed, and leaves its history.
-func runSeed(t *testing.T, seed uint64, strict bool) outcome {
+// runTrial gives a seed a process, so that a crash or a stopped clock ends only that seed, and leaves its history.
+func runTrial(t *testing.T, what trial) outcome {
+	what.Dir = dirInMemory(t)
+	text, err := json.Marshal(what)
+	if err != nil {
+		t.Fatal(err)
+	}
 	binary, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), binary, "-test.run=^TestSeeds$", "-test.timeout=0")
-	cmd.Env = append(os.Environ(), fmt.Sprint(seedVariable, "=", seed), fmt.Sprint(strictVariable, "=", strict), dirVariable+"="+dirInMemory(t))
 	// One processor is the fastest, since the goroutines mostly wake each other.
-	cmd.Env = append(cmd.Env, "GOMAXPROCS=1", "GOGC=400")
+	cmd.Env = append(os.Environ(), trialVariable+"="+string(text), "GOMAXPROCS=1", "GOGC=400")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	output, err := cmd.CombinedOutput()
 	if cmd.ProcessState == nil {
 		t.Fatal(err)
 	}
-	o := outcome{seed: seed, output: string(output), processor: cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()}
+	o := outcome{trial: what, output: string(output), processor: cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()}
 	lines := o.lines(resultPrefix)
 	if len(lines) == 0 || json.Unmarshal([]byte(lines[0]), &o.result) != nil {
 		o.result = result{Violation: crash, Text: fmt.Sprintf("%v: panic: %s", err, strings.Join(o.lines("panic: "), "; "))}
@@ -209,7 +236,7 @@ func (o outcome) lines(prefix string) (lines []string) {
 
 func (o outcome) summary() string {
 	text := fmt.Sprintf("seed %d: %d steps, %v of virtual time, %.1f s of processor time",
-		o.seed, o.Steps, o.Elapsed.Round(time.Second), o.processor.Seconds())
+		o.Seed, o.Steps, o.Elapsed.Round(time.Second), o.processor.Seconds())
 	if len(o.KnownFaultsMet) > 0 {
 		text += fmt.Sprintf("; it has met the known faults %q", o.KnownFaultsMet)
 	}
@@ -222,7 +249,7 @@ func (o outcome) report(t *testing.T) string {
 	if len(history) > historyShown {
 		history = slices.Concat(history[:1], []string{"..."}, history[len(history)-historyShown:])
 	}
-	file, err := os.CreateTemp("", fmt.Sprintf("strake-seed-%d-*.log", o.seed))
+	file, err := os.CreateTemp("", fmt.Sprintf("strake-seed-%d-*.log", o.Seed))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,6 +257,15 @@ func (o outcome) report(t *testing.T) string {
 	if _, err := file.WriteString(o.output); err != nil {
 		t.Error(err)
 	}
-	return fmt.Sprintf("%s\n%s\nVIOLATION in seed %d: %s %q: %s\nThe whole history, with the logs: %s\nTo run it again: make simulate SEED=%d",
-		o.summary(), strings.Join(history, "\n"), o.seed, o.Violation, o.Circumstances, o.Text, file.Name(), o.seed)
+	return fmt.Sprintf("%s\n%s\nVIOLATION in seed %d: %s %q: %s\nThe whole history, with the logs: %s\nTo run it again: %s",
+		o.summary(), strings.Join(history, "\n"), o.Seed, o.Violation, o.Circumstances, o.Text, file.Name(), o.command())
+}
+
+// command runs a trial again.
+func (t trial) command() string {
+	command := fmt.Sprint("make simulate SEED=", t.Seed)
+	if len(t.Only) > 0 {
+		command += fmt.Sprintf(" ONLY='%s'", strings.Join(t.Only, ","))
+	}
+	return command
 }
