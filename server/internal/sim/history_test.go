@@ -73,8 +73,8 @@ type result struct {
 // history prints what happens, and ends the run's process with its result. It is safe for concurrent use.
 type history struct {
 	began time.Time
-	// strict ends the run at every known fault.
-	strict bool
+	// stopAt is trial.StopAt.
+	stopAt string
 	// beforeFailure enters the circumstances that only the cluster knows.
 	beforeFailure func()
 
@@ -85,9 +85,9 @@ type history struct {
 	circumstances map[circumstance]bool // guarded by mu
 }
 
-func newHistory(strict bool) *history {
+func newHistory(stopAt string) *history {
 	return &history{
-		began: time.Now(), strict: strict, beforeFailure: func() {},
+		began: time.Now(), stopAt: stopAt, beforeFailure: func() {},
 		faultsMet: map[string]bool{}, operations: map[string]int{}, circumstances: map[circumstance]bool{},
 	}
 }
@@ -146,11 +146,12 @@ func (h *history) fail(v violation, format string, args ...any) {
 func (h *history) failUnlessKnown(v violation, format string, args ...any) {
 	h.mu.Lock()
 	known, isKnown := explain(h.resultLocked(v, ""))
-	if isKnown && !h.strict {
+	goesOn := isKnown && known.name != h.stopAt
+	if goesOn {
 		h.faultsMet[known.name] = true
 	}
 	h.mu.Unlock()
-	if !isKnown || h.strict {
+	if !goesOn {
 		h.fail(v, format, args...)
 	}
 	h.note("  KNOWN FAULT, "+known.name+": "+format, args...)

@@ -136,8 +136,8 @@ type trial struct {
 	Seed uint64
 	// Only names the operations, instead of those that the seed would choose. A rare fault comes sooner among few.
 	Only []string
-	// Strict ends the run at every known fault.
-	Strict bool
+	// StopAt names a known fault that ends the run, although the run could go on after it.
+	StopAt string
 	// Dir gets the disks.
 	Dir string
 }
@@ -156,7 +156,7 @@ func simulate(t trial) {
 	}
 	r.model = model.New(r.shape.Trash)
 	r.cluster = &cluster{
-		history: newHistory(t.Strict), dir: t.Dir, network: simnet.New(seed, r.shape.Latency),
+		history: newHistory(t.StopAt), dir: t.Dir, network: simnet.New(seed, r.shape.Latency),
 		diskLatency: r.shape.DiskLatency, random: rand.New(rand.NewPCG(seed, 0)),
 	}
 	r.note("seed %d: %+v", seed, r.shape)

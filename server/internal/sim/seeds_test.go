@@ -109,7 +109,7 @@ func TestKnownFaults(t *testing.T) {
 			}
 			var o outcome
 			for range runsOfKnownSeed {
-				if o = runTrial(t, trial{Seed: k.seed, Only: k.only, Strict: true}); k.explains(o.result) {
+				if o = runTrial(t, trial{Seed: k.seed, Only: k.only, StopAt: k.name}); k.explains(o.result) {
 					t.Log(o.summary())
 					return
 				}
