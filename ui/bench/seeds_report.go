@@ -51,10 +51,9 @@ type seedCondition struct {
 	Holds bool    `json:"holds"`
 }
 
-// compare enters a comparison, which holds until its rounds show otherwise. One with a bar of 0 is only shown.
+// compare enters a comparison, which fails if it gets no round. One with a bar of 0 is only shown.
 func (r *seedReport) compare(bar float64, format string, args ...any) *comparison {
 	c := &comparison{Name: fmt.Sprintf(format, args...), Bar: bar, rule: byUpperLimit}
-	c.Holds = true
 	r.Comparisons = append(r.Comparisons, c)
 	return c
 }

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -71,10 +72,15 @@ func (r *seedRun) tables(ctx context.Context) error {
 	ours, control := table[armOurs], table[armControl]
 	f.beside("longest chain, unlimited and limited", "130 and 221", "%d and %d", control.longest, ours.longest)
 	f.beside("chains", "limited to 524,288", "%d and %d, for %d inodes", control.chains, ours.chains, ours.entries)
-	if ours.chains > 0 { // A build with the race detector does not count them.
+	if ours.chains > 0 || !builtWithRaceDetector() { // Such a build does not count chains.
 		f.atMost("inodes per chain after a listing", ours.load(), inodeLoadMax)
 	}
 	return errors.Join(r.wholeListing(ctx, 0, "10 million in 25 min", folders[0]), r.wholeListing(ctx, 4, "10 million in 40 min", folders[4]))
+}
+
+func builtWithRaceDetector() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
 // mountPoint is the folder for the experiment's mount with an index.

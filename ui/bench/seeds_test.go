@@ -87,7 +87,7 @@ func TestRateFailsOnlyBelowItsBar(t *testing.T) {
 		"the whole interval is below":       {0.99, 51, 960, 50, false, seedInconclusive},
 		"a gain that is claimed is missing": {1.05, 51, 1000, 50, false, seedNoCost},
 		"too few rounds to fail":            {0.99, 39, 960, 50, true, seedInconclusive},
-		"no round":                          {0.99, 0, 0, 0, true, seedInconclusive},
+		"no round":                          {0.99, 0, 0, 0, false, seedInconclusive},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var r seedReport
