@@ -17,7 +17,7 @@ import (
 
 const (
 	blockBytes = 4096
-	// measureEvery is how long a disk with room reports the same usage. Measuring reads every directory.
+	// measureEvery is how long a disk reports the same usage, unless it is filled and in use. Measuring reads every directory.
 	measureEvery = 10 * time.Second
 )
 
@@ -44,6 +44,7 @@ type Disk struct {
 	foreignBytes int64               // what others have stored; guarded by mu
 	usedBytes    int64               // guarded by mu
 	measured     time.Time           // when usedBytes was; guarded by mu
+	lastUse      time.Time           // of the latest flush, commit or Fill; guarded by mu
 	removed      bool                // guarded by mu
 }
 
@@ -69,6 +70,7 @@ func (d *Disk) Fill(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.foreignBytes += bytes
+	d.lastUse = time.Now()
 }
 
 // Unfill undoes all Fill.
@@ -82,7 +84,8 @@ func (d *Disk) Unfill() {
 func (d *Disk) Statfs(_ string, st *unix.Statfs_t) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.foreignBytes > 0 || time.Since(d.measured) > measureEvery {
+	mustBeExact := d.foreignBytes > 0 && time.Since(d.lastUse) < measureEvery
+	if mustBeExact || time.Since(d.measured) > measureEvery {
 		d.usedBytes = 0
 		for _, bytes := range d.allocated(d.dir) {
 			d.usedBytes += bytes
@@ -120,6 +123,7 @@ func (d *Disk) Wait() error {
 	time.Sleep(d.o.Latency)
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.lastUse = time.Now()
 	if d.removed {
 		return ErrRemoved
 	}
