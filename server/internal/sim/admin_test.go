@@ -159,6 +159,7 @@ func (r *run) addMirror() func() {
 	}
 	return func() {
 		m := r.anyMount()
+		defer r.mayKeepWriting(at, i)()
 		defer r.bounded("mirror extend")()
 		r.note("%v: lfs mirror extend -N %s", m, at)
 		err := m.setMirrors(r.fidOf(i), func(mirrors []layout.Mirror) []layout.Mirror {
@@ -201,6 +202,7 @@ func (r *run) drain() func() {
 		return nil
 	}
 	return func() {
+		defer r.mayKeepWriting(r.anyPath(r.writable))()
 		r.trouble[h] |= closedByDrain
 		r.model.Fail(h.name, model.Interrupted)
 		defer r.bounded("drain")()
@@ -225,6 +227,7 @@ func (r *run) retireOST() func() {
 
 func (r *run) rebalance() func() {
 	return func() {
+		defer r.mayKeepWriting(r.anyPath(r.writable))()
 		defer r.bounded("rebalance")()
 		r.note("lctl rebalance")
 		moved := r.mds().execute(admin.Job{Kind: admin.RebalanceJob}, admin.Command{Verb: admin.Rebalance})

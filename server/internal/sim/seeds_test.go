@@ -33,7 +33,7 @@ const (
 	historyShown = 30
 )
 
-// shortSeeds run under -short. They are chosen for many kinds of steps, and for running to their end.
+// shortSeeds run under -short. They are chosen for many kinds of steps, and not even a known fault may end them.
 func shortSeeds() []uint64 { return []uint64{124, 1232, 2257} }
 
 // TestSeeds runs seeds, each in a process of its own. A seed may fail only with a known fault.
@@ -64,7 +64,7 @@ func TestSeeds(t *testing.T) {
 			switch known, isKnown := explain(o.result); {
 			case o.Violation == "":
 				t.Log(o.summary())
-			case !isKnown:
+			case !isKnown, slices.Equal(seeds, shortSeeds()):
 				t.Error(o.report(t))
 			case len(seeds) == 1:
 				t.Logf("%s\nThis is the known fault %q.", o.report(t), known.name)
