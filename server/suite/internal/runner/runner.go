@@ -14,7 +14,7 @@ import (
 
 // The timeouts end a job that hangs, with the stacks of its goroutines.
 const (
-	shortTimeout = 15 * time.Minute
+	shortTimeout = time.Hour // Beside the virtual machines of tier full, a job may get a tenth of a processor.
 	fullTimeout  = 3 * time.Hour
 )
 
