@@ -85,6 +85,9 @@ soak:
 ifeq ($(PART),simulation)
 	@$(MAKE) --no-print-directory simulate SEEDS=500
 else
+	@.ci/install --test
+	@$(MAKE) --no-print-directory runner
+	@bin/runner -tier soak -part '$(PART)' -only '$(ONLY)' -list >/dev/null
 	@.ci/install --soak
 	@$(MAKE) --no-print-directory bundle build
 	@status=0; $(MAKE) --no-print-directory run-tests TIER=soak || status=1; \

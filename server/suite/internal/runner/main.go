@@ -112,7 +112,7 @@ func chooseBatches(all []testPackage, s *schedule, o options) ([]batch, error) {
 	parts := s.partNames()
 	if o.part != "" {
 		if in != tierSoak || !slices.Contains(parts, o.part) {
-			return nil, fmt.Errorf("the tier %s has no part %q: soak has %s", in, o.part, strings.Join(parts, ", "))
+			return nil, fmt.Errorf("the tier %s has no part %q: soak has %s, and make soak also has simulation", in, o.part, strings.Join(parts, ", "))
 		}
 		parts = []string{o.part}
 	}
