@@ -2,7 +2,9 @@ package sim
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -53,9 +55,8 @@ func TestSeeds(t *testing.T) {
 	seeds := chosenSeeds(t)
 	only := chosenOperations(t)
 	outcomes := make([]outcome, len(seeds))
-	if len(only) == 0 {
-		t.Cleanup(func() { checkCoverage(t, outcomes) }) // It runs when all seeds have.
-	}
+	t.Cleanup(func() { checkCoverage(t, outcomes, only) }) // It runs when all seeds have.
+	removeAbandonedDirs(t)
 	for n, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
@@ -75,25 +76,33 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// checkCoverage fails if known faults have ended most seeds early, or if many seeds have never made an operation.
-func checkCoverage(t *testing.T, outcomes []outcome) {
+// checkCoverage fails if known faults have ended most seeds early, or if an operation was never made that ONLY names, or that many seeds
+// should have made.
+func checkCoverage(t *testing.T, outcomes []outcome, only []string) {
 	const manySeeds = 200
-	endedEarly := 0
+	endedEarly, wentOn := 0, 0
 	made := map[string]int{}
 	for _, o := range outcomes {
 		if _, isKnown := explain(o.result); isKnown {
 			endedEarly++
+		} else if len(o.KnownFaultsMet) > 0 {
+			wentOn++
 		}
 		for name, count := range o.Operations {
 			made[name] += count
 		}
 	}
-	t.Logf("%d of %d seeds have ended at a known fault; the steps were %v", endedEarly, len(outcomes), made)
-	if endedEarly > 1 && 2*endedEarly >= len(outcomes) {
+	t.Logf("the steps were %v", made)
+	t.Logf("of %d seeds, %d have ended early at a known fault, and %d have met one and gone on", len(outcomes), endedEarly, wentOn)
+	if len(only) == 0 && endedEarly > 1 && 2*endedEarly >= len(outcomes) {
 		t.Error("known faults hide too much")
 	}
 	for _, op := range operations() {
-		if len(outcomes) >= manySeeds && made[op.name] == 0 {
+		switch {
+		case made[op.name] > 0:
+		case slices.Contains(only, op.name) && endedEarly < len(outcomes):
+			t.Errorf("no seed has made the operation %q: name those that it needs too, as a restore needs a backup", op.name)
+		case len(only) == 0 && len(outcomes) >= manySeeds:
 			t.Errorf("no seed has made the operation %q", op.name)
 		}
 	}
@@ -134,7 +143,7 @@ func chosenSeeds(t *testing.T) (seeds []uint64) {
 		count = numberIn(t, seedsVariable)
 	}
 	if count == 0 {
-		t.Fatalf("%s is 0: give the number of seeds to run", seedsVariable)
+		t.Fatalf("SEEDS (%s) is 0: give the number of seeds to run", seedsVariable)
 	}
 	for n := range count {
 		seeds = append(seeds, first+n)
@@ -151,7 +160,7 @@ func chosenOperations(t *testing.T) []string {
 	only := strings.FieldsFunc(os.Getenv(onlyVariable), func(c rune) bool { return c == ',' })
 	for _, name := range only {
 		if !slices.Contains(all, name) {
-			t.Fatalf("%s names the operation %q: choose among %q", onlyVariable, name, all)
+			t.Fatalf("ONLY (%s) names the operation %q: choose among %q", onlyVariable, name, all)
 		}
 	}
 	return only
@@ -160,7 +169,8 @@ func chosenOperations(t *testing.T) []string {
 func numberIn(t *testing.T, variable string) uint64 {
 	n, err := strconv.ParseUint(os.Getenv(variable), 10, 64)
 	if err != nil {
-		t.Fatalf("%s is %q: give a whole number that is not negative", variable, os.Getenv(variable))
+		inMake := variable[strings.LastIndex(variable, "_")+1:]
+		t.Fatalf("%s (%s) is %q: give a whole number from 0 to %d", inMake, variable, os.Getenv(variable), uint64(math.MaxUint64))
 	}
 	return n
 }
@@ -200,19 +210,56 @@ func runTrial(t *testing.T, what trial) outcome {
 	return o
 }
 
+const (
+	sharedMemory = "/dev/shm"
+	dirPrefix    = "strake-sim-"
+)
+
+// lockDir marks a directory as in use, until the file is closed or the process ends.
+func lockDir(dir string) (*os.File, error) {
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// removeAbandonedDirs frees the memory that the disks of interrupted runs take.
+func removeAbandonedDirs(t *testing.T) {
+	dirs, _ := filepath.Glob(filepath.Join(sharedMemory, dirPrefix+"*")) // The pattern is valid.
+	for _, dir := range dirs {
+		if entries, _ := os.ReadDir(dir); len(entries) == 0 { // Its run may be about to lock it.
+			continue
+		}
+		if lock, err := lockDir(dir); err == nil {
+			if err := errors.Join(os.RemoveAll(dir), lock.Close()); err != nil {
+				t.Log(err)
+			}
+		}
+	}
+}
+
 // dirInMemory makes a directory on a tmpfs, or in TMPDIR if there is none with room, where flushes take longer.
 func dirInMemory(t *testing.T) string {
-	const shared, neededBytes = "/dev/shm", 2 << 30
+	const neededBytes = 2 << 30
 	parent := ""
 	var st unix.Statfs_t
-	if unix.Statfs(shared, &st) == nil && st.Bavail*uint64(st.Bsize) >= neededBytes && unix.Access(shared, unix.W_OK) == nil {
-		parent = shared
+	if unix.Statfs(sharedMemory, &st) == nil && st.Bavail*uint64(st.Bsize) >= neededBytes && unix.Access(sharedMemory, unix.W_OK) == nil {
+		parent = sharedMemory
 	}
-	dir, err := os.MkdirTemp(parent, "strake-sim-")
+	dir, err := os.MkdirTemp(parent, dirPrefix)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lock, err := lockDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
+		defer lock.Close()
 		if err := os.RemoveAll(dir); err != nil {
 			t.Error(err)
 		}
