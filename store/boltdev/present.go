@@ -6,8 +6,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-
-	"golang.org/x/sys/unix"
 )
 
 // CheckPresent fails if the database or a directory of objects was deleted or replaced under the open device. Writes
@@ -33,24 +31,11 @@ func (d *Device) CheckPresent() error {
 	dirs := maps.Clone(d.objects.fds)
 	d.objects.mu.Unlock()
 	for k, dir := range dirs {
-		name := fmt.Sprintf("%d/d%d", k.group, k.index)
-		if leadsTo(d.objects.root, name, dir) { // An idle OST does this for each directory in every second.
-			continue
-		}
-		if err := d.checkName(filepath.Join(objectsName, name), dir); err != nil {
+		if err := d.checkName(fmt.Sprintf("%s/%d/d%d", objectsName, k.group, k.index), dir); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// leadsTo reports whether a name below an open directory is certainly that of an open file.
-func leadsTo(parent *os.File, name string, file *os.File) bool {
-	var named, open unix.Stat_t
-	if unix.Fstatat(int(parent.Fd()), name, &named, 0) != nil || unix.Fstat(int(file.Fd()), &open) != nil {
-		return false
-	}
-	return named.Dev == open.Dev && named.Ino == open.Ino
 }
 
 // checkName fails if a name in the data directory is known not to lead to an open file any more.
