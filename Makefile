@@ -114,10 +114,13 @@ KERNEL_TESTS = ^Test(Exact|Mappings|TasksOfTwoMounts|TasksReadAtTheEnd|WritesOfT
 test-kernels:
 	@.ci/install
 	@$(MAKE) --no-print-directory build
-	@$(MAKE) --no-print-directory run-kernels
+	@$(MAKE) --no-print-directory -k run-kernels
 
-run-kernels:
-	KERNEL_SHIFT=2 .ci/kernels bin/strake '$(KERNEL_TESTS)' $(KERNELS)
+run-kernels: $(KERNELS:%=run-kernel-%)
+
+# Tier full runs these side by side, since a virtual machine has one processor.
+run-kernel-%:
+	KERNEL_SHIFT=2 .ci/kernels bin/strake '$(KERNEL_TESTS)' $*
 
 # Kernels with pages of 16 and 64 KiB: two mounts on each, and then one beside a mount of this host.
 PAGE_KERNELS = 6.12-arm64-16k 6.12-powerpc64le-64k

@@ -36,7 +36,7 @@ func main() {
 	flag.IntVar(&o.repeat, "repeat", 1, "run each job so many times, to find flaky tests")
 	busy := flag.Int("busy", runtime.NumCPU()+1, "number of busy jobs at a time; a job never computes all the time")
 	waits := flag.Int("waits", 4, "number of waiting jobs at a time")
-	background := flag.Int("background", 2, "number of static checks and virtual machines at a time")
+	background := flag.Int("background", 3, "number of static checks and virtual machines at a time")
 	flag.Bool("v", false, "has no effect: the logs in "+outputDir+" always have every test's messages and time")
 	flag.Parse()
 	o.slots = map[class]int{classBusy: *busy, classHost: *busy, classWaits: *waits, classBackground: *background, classAlone: 1}
