@@ -260,8 +260,9 @@ func TestSeeds(t *testing.T) {
 			t.Errorf("%s:\n%v", ticket, e)
 		}
 	}
-	if text := r.Experiments[2].String(); !strings.Contains(text, "2.00 -> 1.00") || strings.Count(text, "exactly 1  holds") != 3 {
-		t.Errorf("the puts of a create:\n%s", text)
+	words := strings.Join(strings.Fields(r.Experiments[2].String()), " ") // The width of a column depends on all its rows.
+	if !strings.Contains(words, "2.00 -> 1.00") || strings.Count(words, "exactly 1 holds") != 3 {
+		t.Errorf("the puts of a create:\n%v", r.Experiments[2])
 	}
 	for _, c := range r.Experiments[4].Conditions {
 		if !c.Holds {
