@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/maintenance"
@@ -162,12 +163,17 @@ func (r *run) addMirror() func() {
 		defer r.mayKeepWriting(at, i)()
 		defer r.bounded("mirror extend")()
 		r.note("%v: lfs mirror extend -N %s", m, at)
-		err := m.setMirrors(r.fidOf(i), func(mirrors []layout.Mirror) []layout.Mirror {
+		extend := func(mirrors []layout.Mirror) []layout.Mirror {
 			if len(mirrors) == 0 {
 				mirrors = layout.NewMirrors(1)
 			}
 			return append(mirrors, layout.Mirror{ID: mirrors[len(mirrors)-1].ID + 1})
-		})
+		}
+		err := m.setMirrors(r.fidOf(i), extend)
+		if status.Of(err) == status.Busy { // The MDT says "try again" if the writer has just given the file more objects.
+			r.note("  it is repeated after: %v", err)
+			err = m.setMirrors(r.fidOf(i), extend)
+		}
 		if err != nil && i.Survives == 0 { // For a while after an eviction, the MDT refuses files of one copy.
 			r.note("  it fails: %v", err)
 			return
