@@ -3,6 +3,7 @@ package lockd_test
 import (
 	"context"
 	"strings"
+	"strconv"
 	"testing"
 
 	"github.com/strakefs/strake/fs/env"
@@ -47,7 +48,10 @@ func TestMemoryGuard(t *testing.T) {
 		}
 	}
 	set(t, reg, "ldlm.lock_limit_mb", "1") // all these locks take more than a MiB
-	until(t, "the memory was measured", func() bool { return get(t, reg, "ldlm.lock_bytes") > "1" && len(get(t, reg, "ldlm.lock_bytes")) >= 7 })
+	until(t, "the memory was measured", func() bool { // An earlier measurement may be just below the limit.
+		bytes, err := strconv.Atoi(get(t, reg, "ldlm.lock_bytes"))
+		return err == nil && bytes > 1<<20
+	})
 	got := later(func() error { _, _, err := a.lock(bits(many+1, ldlm.PR, ldlm.Update)); return err })
 	until(t, "a request is parked", func() bool { return get(t, reg, "ldlm.namespaces.test.parked") == "1" })
 	set(t, reg, "ldlm.lock_reclaim_threshold_mb", "1")
