@@ -2,8 +2,8 @@ package lockd_test
 
 import (
 	"context"
-	"strings"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/strakefs/strake/fs/env"
@@ -47,7 +47,7 @@ func TestMemoryGuard(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	set(t, reg, "ldlm.lock_limit_mb", "1") // all these locks take more than a MiB
+	set(t, reg, "ldlm.lock_limit_mb", "1")            // all these locks take more than a MiB
 	until(t, "the memory was measured", func() bool { // An earlier measurement may be just below the limit.
 		bytes, err := strconv.Atoi(get(t, reg, "ldlm.lock_bytes"))
 		return err == nil && bytes > 1<<20

@@ -120,11 +120,11 @@ func bootTwice(t *testing.T, script string) (console string) {
 		DEBIAN_FRONTEND=noninteractive chroot . apt-get -qy --no-install-recommends install linux-image-cloud-amd64 autofs dbus
 		chroot . systemctl enable trial; chroot . systemctl mask serial-getty@ttyS0 timers.target
 		mkfs.ext4 -q -d . ../disk 8G`)
-	// On a busy host an emulated boot outlasts the limit of output.
-	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Minute)
+	// The guest's clock counts its instructions (-icount), so that a busy host makes no timeout expire in it. This one only ends a hang.
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
 	defer cancel()
 	for _, want := range []string{"first boot: passed", "second boot: passed"} {
-		machine := exec.CommandContext(ctx, "qemu-system-x86_64", "-accel", "tcg", "-cpu", "max", "-m", "2G",
+		machine := exec.CommandContext(ctx, "qemu-system-x86_64", "-accel", "tcg", "-icount", "shift=1,sleep=off", "-cpu", "Westmere", "-m", "2G",
 			"-display", "none", "-no-reboot", "-nic", "none", "-chardev", "stdio,id=console,logfile=../console", "-serial", "chardev:console",
 			"-drive", "file=../disk,format=raw,if=virtio,cache=unsafe", "-kernel", "vmlinuz", "-initrd", "initrd.img",
 			"-append", "root=/dev/vda rw console=ttyS0 quiet panic=-1 mitigations=off systemd.show_status=false SYSTEMD_LOG_SECCOMP=1")

@@ -3,6 +3,7 @@ cp "$NEW" "$ROOT/new.deb"
 mount --bind "$ROOT" "$ROOT"
 mount -t proc proc "$ROOT/proc"
 mount --bind /dev "$ROOT/dev"
+unset TMPDIR # That of the test does not exist in the chroot.
 there() { chroot "$ROOT" "$@"; }
 serve() {
 	chroot --userspec=strake:strake "$ROOT" strake --config=/etc/strake/mds-oss.yaml 2>"$1.log" &
