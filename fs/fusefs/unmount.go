@@ -64,6 +64,9 @@ func (m *Mount) inPlace() bool {
 
 // openRoot returns an O_PATH descriptor of the mount's root, if the mount is in place. It sends no request.
 func (m *Mount) openRoot() (fd int, ok bool) {
+	if !m.kernel.Attached() {
+		return -1, false
+	}
 	fd, err := unix.Open(m.kernel.Dir, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return -1, false
@@ -85,7 +88,7 @@ func (m *Mount) busy() bool {
 		return true
 	}
 	// MNT_EXPIRE fails with EBUSY as an unmount would, but only marks an idle mount, which may be a successor.
-	// A second MNT_EXPIRE would remove a marked mount. Each caller's next openRoot clears the mark.
+	// A second MNT_EXPIRE would remove a marked mount. The openRoot before each call clears the mark.
 	err := unix.Unmount(m.kernel.Dir, unix.MNT_EXPIRE|unix.UMOUNT_NOFOLLOW)
 	return errors.Is(err, unix.EBUSY)
 }

@@ -66,6 +66,22 @@ func At(dir string) (Entry, bool) {
 	return Entry{}, false
 }
 
+// Has reports whether the file system of a Device is mounted at dir, a resolved path. It does not look dir up, which would make an
+// automounter mount there again.
+func Has(dir, device string) bool {
+	text, _ := os.ReadFile("/proc/self/mountinfo")
+	field := " " + device + " "
+	for line := range strings.Lines(string(text)) {
+		if !strings.Contains(line, field) { // A host may have thousands of mounts.
+			continue
+		}
+		if parsed := Parse(line); len(parsed) == 1 && parsed[0].Device == device && parsed[0].Dir == dir {
+			return true
+		}
+	}
+	return false
+}
+
 // deadTime is how long Dead waits. The kernel itself answers for a dead mount, at once.
 const deadTime = 2 * time.Second
 

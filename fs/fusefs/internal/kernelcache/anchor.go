@@ -94,6 +94,9 @@ func (m *mount) openAnchor() (mount, root int, err error) {
 
 // cloneMount makes a private copy of the mount at the mount point. Where that is forbidden, as for an ordinary user, it opens the mount itself.
 func (k *Conn) cloneMount() (int, error) {
+	if !k.Attached() {
+		return -1, fmt.Errorf("it is not mounted at %s any more", k.Dir)
+	}
 	fd, err := unix.OpenTree(unix.AT_FDCWD, k.Dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_NO_AUTOMOUNT)
 	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) {
 		k.cloneDenied.Store(true)

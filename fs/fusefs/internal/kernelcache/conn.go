@@ -57,6 +57,10 @@ func (k *Conn) Close() {
 	k.fd = -1
 }
 
+// Attached reports whether the mount is served and stands at Dir. Ask before each lookup of Dir: after an unmount, a lookup makes an
+// automounter mount again.
+func (k *Conn) Attached() bool { return !k.Gone() && mounttab.Has(k.Dir, k.Device) }
+
 // Gone reports whether the kernel has ended the connection: nobody waits for a reply any more.
 func (k *Conn) Gone() bool {
 	k.mu.Lock()
