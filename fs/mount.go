@@ -191,6 +191,7 @@ func (m *Mount) Drain(guard mountpoint.Guard) {
 
 // stopKernel ends the kernel's side of the mount, unless that has ended. Its waits are bounded.
 func (m *Mount) stopKernel(ctx context.Context, guard mountpoint.Guard) error {
+	defer m.session.LiftLimits()()
 	// First, because the kernel discards dirty mapped pages when the connection ends.
 	saving, endSaving := context.WithTimeout(ctx, mappingsTime)
 	m.session.Files().WriteBackMappings(saving)

@@ -28,6 +28,9 @@ func (m *Mount) Number() int { return m.o.Number }
 // Away fails if one of the mount's targets does not answer, and names those.
 func (m *Mount) Away() error { return m.session.Away() }
 
+// LiftLimits keeps rate limits from delaying the mount's reads and writes until restore is called.
+func (m *Mount) LiftLimits() (restore func()) { return m.session.LiftLimits() }
+
 // Lighten shortens the pause of a Freeze, within ctx.
 func (m *Mount) Lighten(ctx context.Context) { m.session.Lighten(ctx) }
 

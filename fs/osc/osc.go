@@ -64,6 +64,8 @@ type Options struct {
 	Replayed func(files []fid.FID)
 	// Lost hears of each object whose answered changes the OST may have lost, and does not take back. It must not wait. It may be nil.
 	Lost func()
+	// Unpaced reports whether the requests of flows that are over a rate limit are sent like all others. It must not wait. It may be nil.
+	Unpaced func() bool
 	// WriteCapability finds the capability of the newest key for a recovery, or nil. It must not wait. It may be nil.
 	WriteCapability func(file fid.FID, o permit.Object) []byte
 	// Neighbours lists the OSCs of the other OSTs that the same server has. It may be nil.

@@ -70,6 +70,9 @@ func flowOf(r *rpc.Request) fair.Flow {
 
 // doUnder is do for a read or write under the lock that the OST knows as remote; 0 is a loose one.
 func (c *OSC) doUnder(ctx context.Context, remote uint64, r *rpc.Request) error {
+	if c.o.Unpaced != nil && c.o.Unpaced() {
+		return c.doInTurn(ctx, remote, r)
+	}
 	lockless := remote == 0 && c.locks != nil
 	pacer := c.pacers.of(lockless)
 	if !pacer.Yields(r) {
@@ -108,8 +111,8 @@ func (c *OSC) excuseSender(l *line, n int) {
 	}
 }
 
-// Urge tells the OST that a recall of another target may be waiting for this client's requests, so that no rate limit delays them for a while.
-// It does not wait.
+// Urge tells the OST that a recall of another target, or a stop, may be waiting for this client's requests, so that no rate limit delays
+// them for a while. It does not wait.
 func (c *OSC) Urge() {
 	c.monitor.mu.Lock()
 	defer c.monitor.mu.Unlock()

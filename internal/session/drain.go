@@ -22,6 +22,7 @@ func (s *Session) Drain() {
 			s.o.Log.Info("unmounted: the client stays until the servers have stored its changes; SIGTERM or Ctrl-C twice discards them")
 		})
 		defer slow.Stop()
+		defer s.LiftLimits()()
 		s.writeBack.Drain()
 		if err := s.commit(context.Background()); err != nil {
 			s.uncommitted.Store(&err)

@@ -65,6 +65,7 @@ type ostSet struct {
 	eagerMax atomic.Int64 // the parameter max_eager_osts
 	onDemand atomic.Bool  // changed under mu
 	lost     atomic.Int64 // the calls of osc.Options.Lost
+	lifts    atomic.Int32 // the calls of Session.LiftLimits that are in force
 
 	// life ends with stop, which waits for the goroutine in tending.
 	life    context.Context
@@ -205,6 +206,7 @@ func (s *ostSet) newOST(t *wirepb.Target, addresses []string) (*ost, error) {
 		Locks:       &osc.LockOptions{Seed: newSeed(), Lease: o.lease, KeptWaiting: s.keptWaiting},
 		Replayed:    s.replayed,
 		Lost:        func() { s.lost.Add(1) },
+		Unpaced:     func() bool { return s.lifts.Load() > 0 },
 		MaxInFlight: ostInFlight,
 		Neighbours:  func() []*osc.OSC { return s.neighboursOf(o) },
 		Log:         s.log, Stats: options.Stats,

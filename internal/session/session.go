@@ -233,6 +233,7 @@ func (s *Session) Abandon(ctx context.Context) {
 // Close writes back what is deferred or dirty, and disconnects, within ctx. It is called once.
 func (s *Session) Close(ctx context.Context) error {
 	s.beginStop()
+	defer s.LiftLimits()()
 	if s.mdt != nil {
 		s.mdt.keys.stop()
 	}

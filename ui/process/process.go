@@ -324,11 +324,7 @@ func (p *Process) stop(ctx context.Context, guardOf func(dir string) mountpoint.
 	if p.wakeup != nil {
 		p.wakeup.Close()
 	}
-	for _, m := range p.mounts {
-		if err := m.Stop(ctx, guardOf(m.Dir())); err != nil {
-			errs = append(errs, fmt.Errorf("unmount %s: %w", m.Dir(), err))
-		}
-	}
+	errs = append(errs, p.stopMounts(ctx, guardOf))
 	if n := p.node.Load(); n != nil {
 		errs = append(errs, n.Close(ctx))
 	}
@@ -338,6 +334,21 @@ func (p *Process) stop(ctx context.Context, guardOf func(dir string) mountpoint.
 	if p.sampler != nil {
 		p.sampler.Close()
 	}
+	return errors.Join(errs...)
+}
+
+// stopMounts stops all at once. In turn, each busy mount would use up time that the later ones need for their flush.
+func (p *Process) stopMounts(ctx context.Context, guardOf func(dir string) mountpoint.Guard) error {
+	errs := make([]error, len(p.mounts))
+	var stops sync.WaitGroup
+	for i, m := range p.mounts {
+		stops.Go(func() {
+			if err := m.Stop(ctx, guardOf(m.Dir())); err != nil {
+				errs[i] = fmt.Errorf("unmount %s: %w", m.Dir(), err)
+			}
+		})
+	}
+	stops.Wait()
 	return errors.Join(errs...)
 }
 

@@ -208,6 +208,9 @@ func (p *Process) Leave(ctx context.Context) (*takeover.State, time.Time, error)
 
 // freeze brings all mounts to a standstill, or none. It gives up at once if a target is away, which no further pause would bring back.
 func (p *Process) freeze(ctx context.Context) (frozen time.Time, err error) {
+	for _, m := range p.mounts {
+		defer m.LiftLimits()()
+	}
 	lightening, cancel := context.WithTimeout(ctx, lightenTime)
 	defer cancel()
 	for _, m := range p.mounts {
