@@ -138,7 +138,8 @@ func (m *mds) retire(ctx context.Context, force bool) (untold []string, err erro
 			"these replicas have not stored the new keys yet: %s. One that is down must be started or removed", phrase.Some(6, k.Replicas))
 	case k.Rotating && len(k.Nodes) > 0 && !force:
 		return nil, status.Errorf(status.Again,
-			"these nodes lack a new certificate: %s. One that is off must be started or revoked, or needs --force", phrase.Some(6, k.Nodes))
+			"these nodes lack a new certificate: %s. One that is off must be started or revoked, or needs --force. "+
+				"One that runs may be unable to store it: see its log", phrase.Some(6, k.Nodes))
 	}
 	if m.authority.Stage().Rotating() {
 		if err := m.awaitReissue(ctx, force); err != nil {

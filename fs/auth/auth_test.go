@@ -120,11 +120,17 @@ type desk struct {
 	s     *Signer
 	age   time.Duration
 	asked atomic.Int64
+	// confirmed counts the confirmations that a certificate is stored.
+	confirmed atomic.Int64
 }
 
 func (d *desk) Met(*Certificate, net.Addr) {}
 
 func (d *desk) Grant(_ context.Context, p *Petition, _ *Certificate, _, _ net.Addr) ([]byte, error) {
+	if p.Stored {
+		d.confirmed.Add(1)
+		return nil, nil
+	}
 	at := time.Now()
 	if d.asked.Add(1) == 1 {
 		at = at.Add(-d.age)

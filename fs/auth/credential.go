@@ -52,6 +52,14 @@ func newCredential(key ed25519.PrivateKey, leafDER, authorityDER []byte) (*Crede
 // Pin is that of the credential's authority.
 func (c *Credential) Pin() Pin { return pinOf(c.authority) }
 
+// newerThan orders two credentials of a node. Issued counts in whole seconds, so it may not tell two generations apart.
+func (c *Credential) newerThan(other *Credential) bool {
+	if c.Issued.Equal(other.Issued) {
+		return c.Generation > other.Generation
+	}
+	return c.Issued.After(other.Issued)
+}
+
 // PEM is the credential as it is stored, the key included: one file, so that it is replaced whole. Its blocks are
 //
 //	CERTIFICATE   the node's

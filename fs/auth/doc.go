@@ -9,10 +9,11 @@
 //   - credential: a node's key, its certificate, and the authority's certificate. It names no address.
 //   - petition: a node's request for a certificate, the first one (to join) or a later one (to renew).
 //
-// A connection is TLS 1.3 with one of two application protocols. Their messages are a length (2 bytes, big-endian) and JSON:
+// A connection is TLS 1.3 with one of three application protocols. Their messages are a length (2 bytes, big-endian) and JSON:
 //
 //	strake/1       both show certificates; the server sends a verdict; if it has no error, frames of package rpc follow
 //	strake-join/1  the client may have no certificate; it sends a Petition, the server a verdict, and the connection ends
+//	strake-join/2  the same, and the Petition may confirm that a certificate is stored
 //
 // Invariant: nothing that a peer without a valid certificate sends reaches package rpc.
 //
@@ -21,5 +22,7 @@
 // Invariant: when Guard.Learn returns, no connection with a node that the configuration revokes, or under a generation that it retires,
 // is open, and none is made later.
 //
-// Lock order: Keeper.renewing, held during a petition; Keeper.mu, held while files are written; Guard.mu stands alone.
+// Invariant: a Keeper never changes its node. It confirms a certificate only when a restart would find that.
+//
+// Lock order: Keeper.renewing, held during a renewal and during Options.Hold; Keeper.mu, held while files are written; Guard.mu stands alone.
 package auth

@@ -22,12 +22,14 @@ import (
 const (
 	protocolRPC  = "strake/1"
 	protocolJoin = "strake-join/1"
+	// protocolJoinStored is protocolJoin with a server that knows Petition.Stored.
+	protocolJoinStored = "strake-join/2"
 )
 
 // Desk is the authority as the guard of its process sees it. Its methods may wait for the disk.
 type Desk interface {
 	// Grant answers a petition with a certificate in DER, or refuses it with status.Refused. shown is the certificate that the peer has proven
-	// to be its own, which may be expired or revoked; nil without one.
+	// to be its own, which may be expired or revoked; nil without one. Petition.Stored gets no certificate.
 	Grant(ctx context.Context, p *Petition, shown *Certificate, from, to net.Addr) ([]byte, error)
 	// Met tells of a node that was let in.
 	Met(c *Certificate, from net.Addr)
@@ -82,20 +84,20 @@ func (g *Guard) Accept(ctx context.Context, nc net.Conn) (*tls.Conn, rpc.Identit
 		switch {
 		case len(s.PeerCertificates) > 0:
 			c, err := g.trusted().verify(s.PeerCertificates)
-			if errors.As(err, new(otherGenerationError)) && s.NegotiatedProtocol == protocolJoin {
+			if errors.As(err, new(otherGenerationError)) && isJoin(s.NegotiatedProtocol) {
 				return nil // The authority may know the node by its key.
 			}
 			peer = &c
 			return err
-		case s.NegotiatedProtocol == protocolJoin:
+		case isJoin(s.NegotiatedProtocol):
 			return nil
 		}
 		return errors.New("the peer has shown no certificate")
-	}, protocolRPC, protocolJoin))
+	}, protocolRPC, protocolJoinStored, protocolJoin))
 	if err := conn.Handshake(); err != nil {
 		return nil, rpc.Identity{}, fmt.Errorf("TLS: %w", err)
 	}
-	if conn.ConnectionState().NegotiatedProtocol == protocolJoin {
+	if isJoin(conn.ConnectionState().NegotiatedProtocol) {
 		return nil, rpc.Identity{}, g.hear(ctx, conn, peer)
 	}
 	err := peer.expired(time.Now())

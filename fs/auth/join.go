@@ -19,6 +19,7 @@ import (
 
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/takeover"
 )
 
 // FileName is that of a server's credential, in each of its data folders.
@@ -40,6 +41,10 @@ type Options struct {
 	Sound func() []string
 	// NextKeyFile keeps the key of a certificate that was asked for until that is stored. It may be empty.
 	NextKeyFile string
+	// Inherited, if set, is the credential of the worker that this one succeeds. Token, TokenFile and Dir are not used then.
+	Inherited *takeover.Credential
+	// Hold, if set, gets the credential for a successor: at the start, and whenever it is renewed or stored.
+	Hold func(takeover.Credential)
 	// Timeout is how long a node that has no credential waits for the MGS.
 	Timeout time.Duration
 	Log     *slog.Logger
@@ -65,15 +70,12 @@ func Join(ctx context.Context, g *Guard, o Options) (*Keeper, error) {
 	k := &Keeper{o: o, guard: g, learned: make(chan struct{}, 1)}
 	k.renewing = semaphore.NewWeighted(1)
 	k.SetMGS(o.MGS)
-	k.renew = func(ctx context.Context) (*Credential, error) {
-		own := g.Credential()
-		// Another process that shares the file may have renewed. After a rotation the authority may know the node by that key alone.
-		if len(o.Data) == 0 {
-			if kept, _ := load(k.path, o.Log); kept != nil && kept.ID == own.ID && kept.Pin() == own.Pin() && kept.Issued.After(own.Issued) {
-				own = kept
-			}
+	k.renew = k.askForRenewal
+	if o.Inherited != nil {
+		if err := k.inherit(o.Inherited); err != nil {
+			return nil, err
 		}
-		return k.petition(ctx, own, nil, k.nextKey())
+		return k, nil
 	}
 	token, err := o.token()
 	if err != nil {
@@ -116,7 +118,6 @@ func Join(ctx context.Context, g *Guard, o Options) (*Keeper, error) {
 		c.mgs = o.MGS
 	}
 	g.SetCredential(c)
-	g.keeper.Store(k)
 	if len(o.Data) == 0 {
 		if err := k.Save(); err != nil && c != kept { // One that was kept may lie where nothing can be written.
 			return nil, err
@@ -124,7 +125,24 @@ func Join(ctx context.Context, g *Guard, o Options) (*Keeper, error) {
 	} else if kept != nil && kept.ID == c.ID {
 		_ = k.Save() // The authority now refuses the expired one. SaveFirst tries again.
 	}
+	if c == kept || len(o.Data) == 0 {
+		k.saved.Store(c)
+	}
+	k.hold()
+	g.keeper.Store(k)
 	return k, nil
+}
+
+// askForRenewal gets the next credential of the same node.
+func (k *Keeper) askForRenewal(ctx context.Context) (*Credential, error) {
+	own := k.guard.Credential()
+	// Another process that shares the file may have renewed. After a rotation the authority may know the node by that key alone.
+	if len(k.o.Data) == 0 {
+		if kept, _ := load(k.path, k.o.Log); kept != nil && kept.ID == own.ID && kept.Pin() == own.Pin() && kept.newerThan(own) {
+			own = kept
+		}
+	}
+	return k.petition(ctx, own, nil, k.nextKey())
 }
 
 func (o *Options) outside(more string) error {
@@ -317,7 +335,7 @@ func (k *Keeper) obtain(ctx context.Context, kept *Credential, token *Token) (*C
 
 // petition asks at each address of the MGS and of its replicas once, until one has a verdict. One of own and token may be nil.
 func (k *Keeper) petition(ctx context.Context, own *Credential, token *Token, key ed25519.PrivateKey) (*Credential, error) {
-	p := Petition{FSName: k.o.FSName, Roles: k.o.Roles, Name: k.o.Name, Replica: k.replica}
+	p := Petition{FSName: k.o.FSName, Roles: k.o.Roles, Name: k.o.Name, Replica: k.replica, WillConfirm: own != nil}
 	p.Host, _ = os.Hostname() // Without one the authority makes a name up.
 	var home homeProof
 	var digest string
@@ -332,8 +350,7 @@ func (k *Keeper) petition(ctx context.Context, own *Credential, token *Token, ke
 	}
 	last := errors.New("no address of the MGS")
 	mgs := *k.mgs.Load()
-	replicas := slices.DeleteFunc(slices.Clone(k.knownReplicas()), func(a string) bool { return slices.Contains(mgs, a) })
-	for n, addr := range slices.Concat(mgs, replicas) {
+	for n, addr := range k.homeAddresses() {
 		c, err := ask(ctx, addr, home, own, key, p)
 		if err == nil {
 			c.token, c.mgs = digest, mgs
@@ -347,4 +364,11 @@ func (k *Keeper) petition(ctx context.Context, own *Credential, token *Token, ke
 		}
 	}
 	return nil, last
+}
+
+// homeAddresses are those of the MGS, and then those of its other replicas.
+func (k *Keeper) homeAddresses() []string {
+	mgs := *k.mgs.Load()
+	replicas := slices.DeleteFunc(slices.Clone(k.knownReplicas()), func(a string) bool { return slices.Contains(mgs, a) })
+	return slices.Concat(mgs, replicas)
 }

@@ -27,8 +27,10 @@ type Keeper struct {
 	renew func(context.Context) (*Credential, error)
 	// renewing has weight 1, and is held while a credential is renewed.
 	renewing *semaphore.Weighted
-	unsaved  atomic.Bool // the guard's credential is newer than the stored one
-	mgs      atomic.Pointer[[]string]
+	// saved is the last of the guard's credentials that was stored, and confirmed the last that the authority knows to be. Run alone uses confirmed.
+	saved     atomic.Pointer[Credential]
+	confirmed *Credential
+	mgs       atomic.Pointer[[]string]
 	// replicas are those of the last configuration, or else of the stored credential. learned holds one token, for Run to store them.
 	replicas atomic.Pointer[[]string]
 	learned  chan struct{}
@@ -123,6 +125,9 @@ func (k *Keeper) save(replace bool) error {
 	if k.o.Sound != nil {
 		dirs = k.o.Sound()
 	}
+	if len(dirs) == 0 {
+		return errors.New("keeping the certificate: no data directory can be written")
+	}
 	var errs []error
 	for _, dir := range dirs {
 		path := filepath.Join(dir, FileName)
@@ -135,7 +140,7 @@ func (k *Keeper) saveAt(path string, replace bool) error {
 	c := *k.guard.Credential()
 	c.replicas = k.knownReplicas()
 	old, _ := load(path, k.o.Log) // What cannot be read is replaced.
-	stays := old != nil && (bytes.Equal(old.PEM(), c.PEM()) || !replace && (old.ID != c.ID || old.Issued.After(c.Issued)))
+	stays := old != nil && (bytes.Equal(old.PEM(), c.PEM()) || !replace && (old.ID != c.ID || old.newerThan(&c)))
 	if !stays {
 		if err := c.save(path); err != nil {
 			return fmt.Errorf("keeping the certificate in %s: %w", path, err)
@@ -166,7 +171,7 @@ func (k *Keeper) renewOnce(ctx context.Context, old *Credential) error {
 	if !k.guard.own.CompareAndSwap(old, c) { // Home has got a later generation meanwhile.
 		return nil
 	}
-	k.unsaved.Store(true)
+	k.hold()
 	k.o.Log.Info("certificate renewed", "node", c.Node, "expires", c.Expires)
 	return nil
 }
@@ -176,7 +181,8 @@ func (k *Keeper) catchUp(ctx context.Context, old *Credential) error {
 	if err := k.renewOnce(ctx, old); err != nil {
 		return err
 	}
-	return k.save(false)
+	defer handover.Wake(k.learned) // Run confirms it.
+	return k.store(ctx)
 }
 
 // Run renews the credential, with a new key, whenever a third of its life is over or the authority has a new generation, until ctx ends. It
@@ -190,13 +196,11 @@ func (k *Keeper) Run(ctx context.Context) {
 			err = k.renewOnce(ctx, c)
 			c = k.guard.Credential()
 		}
-		if err == nil && k.unsaved.Swap(false) {
-			if err = k.save(false); err != nil {
-				k.unsaved.Store(true)
-			}
-		}
+		err = errors.Join(err, k.store(ctx))
+		err = errors.Join(err, k.confirm(ctx))
 		longest := time.Minute
-		if k.behind() {
+		delaysRetirement := k.owesConfirmation(c) && k.guard.Stage().Rotating()
+		if k.behind() || delaysRetirement {
 			longest = silentTime
 		}
 		if err != nil && ctx.Err() == nil && time.Since(warned) > time.Hour {

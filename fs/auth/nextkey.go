@@ -56,7 +56,7 @@ func (k *Keeper) noteStored(c *Credential) {
 func (o *Options) newestOf(c *Credential) *Credential {
 	for _, dir := range o.Data {
 		other, _ := load(filepath.Join(dir, FileName), o.Log) // One that is damaged is replaced later.
-		if other != nil && other.ID == c.ID && other.Pin() == c.Pin() && other.Issued.After(c.Issued) {
+		if other != nil && other.ID == c.ID && other.Pin() == c.Pin() && other.newerThan(c) {
 			c = other
 		}
 	}

@@ -59,7 +59,7 @@ type KeyStatus struct {
 	Authority  string `json:"authority"`
 	// Rotating says that the generation before is still trusted.
 	Rotating bool `json:"rotating"`
-	// Replicas are not known to have stored the new keys, and Nodes have no certificate from them.
+	// Replicas are not known to have stored the new keys, and Nodes have stored no certificate from them.
 	Replicas []string `json:"replicas_behind"`
 	Nodes    []string `json:"nodes_behind"`
 	// Mounts may still need what the old key of capabilities has signed. It is empty unless Rotating.

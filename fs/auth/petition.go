@@ -33,6 +33,10 @@ type Petition struct {
 	Host string `json:"host,omitempty"`
 	// Replica asks for a certificate of home, with a token of role mds.
 	Replica bool `json:"replica,omitempty"`
+	// WillConfirm says that the node sends Stored once it has stored the certificate. Release 0.3.0 and earlier do not.
+	WillConfirm bool `json:"will_confirm,omitempty"`
+	// Stored asks for no certificate, and has no Key. It confirms that the one which the node shows is stored.
+	Stored bool `json:"stored,omitempty"`
 	// Proven is set by the guard that hears the petition, whatever the node has sent. It is nil if that has shown no certificate.
 	Proven *Proven `json:"proven,omitempty"`
 }
@@ -142,6 +146,9 @@ func handshakeError(err error) error {
 
 var errHungUp = errors.New("the server hung up on TLS: if it runs with --insecure, this node needs that too")
 
+// isJoin reports whether an application protocol is one of petitions.
+func isJoin(protocol string) bool { return protocol == protocolJoin || protocol == protocolJoinStored }
+
 // visit makes a connection for a petition and runs fn on it. check gets the server's chain, of two certificates.
 func visit(ctx context.Context, addr string, own *Credential, check func(tls.ConnectionState) error, fn func(*tls.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
@@ -155,11 +162,11 @@ func visit(ctx context.Context, addr string, own *Credential, check func(tls.Con
 	defer nc.Close()
 	defer context.AfterFunc(ctx, func() { _ = nc.SetDeadline(time.Unix(1, 0)) })()
 	conn := tls.Client(nc, newConfig(own, func(s tls.ConnectionState) error {
-		if len(s.PeerCertificates) != 2 || s.NegotiatedProtocol != protocolJoin {
+		if len(s.PeerCertificates) != 2 || !isJoin(s.NegotiatedProtocol) {
 			return errors.New("no strake server answers there")
 		}
 		return check(s)
-	}, protocolJoin))
+	}, protocolJoinStored, protocolJoin))
 	if err := conn.Handshake(); err != nil {
 		return handshakeError(err)
 	}
@@ -206,19 +213,22 @@ func (h homeProof) verify(chain []*x509.Certificate) (server Certificate, err er
 	return server, fmt.Errorf("the server belongs to another file system (authority %v, wanted %v): %w", pinOf(chain[1]), wanted, errNotHome)
 }
 
+// check fails unless the server is home.
+func (h homeProof) check(s tls.ConnectionState) error {
+	server, err := h.verify(s.PeerCertificates)
+	switch {
+	case err != nil:
+		return err
+	case server.ID != HomeID:
+		return fmt.Errorf("node %s answers there, and does not host the MGS: %w", server.Node, errNotHome)
+	}
+	return server.expired(time.Now())
+}
+
 // ask puts a petition for key to home; own may be nil.
 func ask(ctx context.Context, addr string, home homeProof, own *Credential, key ed25519.PrivateKey, p Petition) (c *Credential, err error) {
 	p.Key = publicOf(key)
-	err = visit(ctx, addr, own, func(s tls.ConnectionState) error {
-		server, err := home.verify(s.PeerCertificates)
-		switch {
-		case err != nil:
-			return err
-		case server.ID != HomeID:
-			return fmt.Errorf("node %s answers there, and does not host the MGS: %w", server.Node, errNotHome)
-		}
-		return server.expired(time.Now())
-	}, func(conn *tls.Conn) error {
+	err = visit(ctx, addr, own, home.check, func(conn *tls.Conn) error {
 		if err := send(conn, p); err != nil {
 			return err
 		}

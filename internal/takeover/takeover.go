@@ -36,6 +36,19 @@ type Worker struct {
 	Await func() (*State, error)
 	// Taken tells the supervisor that the state is used up.
 	Taken func()
+	// Credential is the predecessor's. It is nil for the first worker, without TLS, and after a worker of release 0.3.0.
+	Credential *Credential
+	// Hold leaves this worker's credential with the supervisor.
+	Hold func(Credential)
+}
+
+// Credential is who the mounts are to the servers.
+type Credential struct {
+	// PEM has the certificate and its key, as package auth stores them.
+	PEM []byte
+	// Path is the file that renewals go to, and Stored says that this one need not be written there.
+	Path   string
+	Stored bool
 }
 
 // Kept is what does not change while a mount exists.

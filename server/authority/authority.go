@@ -109,6 +109,8 @@ type node struct {
 	// Generation is that of the newest certificate. OlderKeys are the public keys of others, the oldest first.
 	Generation uint32     `json:"generation,omitempty"`
 	OlderKeys  []olderKey `json:"older_keys,omitempty"`
+	// Unstored says that the node has yet to confirm that it has stored a certificate of Generation.
+	Unstored bool `json:"unstored,omitempty"`
 	// Tokens are the digests of those that it has shown and that may be valid still.
 	Tokens []string `json:"tokens,omitempty"`
 }

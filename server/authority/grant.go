@@ -33,6 +33,9 @@ func (a *Authority) Grant(ctx context.Context, p *auth.Petition, shown *auth.Cer
 	if p.Replica {
 		return a.grantReplica(p)
 	}
+	if p.Stored {
+		return nil, a.noteStored(ctx, shown)
+	}
 	host := hostOf(from)
 	beside := host.IsLoopback() || host == hostOf(to) || a.o.ServerAt(host)
 	var n node
@@ -50,6 +53,8 @@ func (a *Authority) Grant(ctx context.Context, p *auth.Petition, shown *auth.Cer
 		if der, err = a.signer.Load().Sign(c, p.Key); err != nil {
 			return nil, err
 		}
+		firstOfGeneration := !joined && n.Generation < a.Stage().Generation()
+		n.Unstored = p.WillConfirm && (n.Unstored || firstOfGeneration)
 		n.certified(p.Key, a.Stage().Generation())
 		n.Address, n.Issued, n.Expires = host.String(), now, later(n.Expires, c.Expires)
 		n.Tokens = slices.Concat(n.Tokens, []string{auth.Digest(p.Secret)})

@@ -98,14 +98,32 @@ func (a *Authority) Retire(ctx context.Context, nowNsec int64) error {
 	})
 }
 
-// KeyStatus names, in order, the nodes whose newest certificate is of an earlier generation, unless that is revoked or has expired.
+// noteStored records that a node has stored the certificate that it shows, which may be nil. One of an earlier generation says nothing.
+// It waits for the disk.
+func (a *Authority) noteStored(ctx context.Context, shown *auth.Certificate) error {
+	return a.change(ctx, func(time.Time) (edits, error) {
+		if shown == nil || shown.Authority != a.signer.Load().Fingerprint() {
+			return nil, nil
+		}
+		old := a.nodes[shown.ID]
+		if old == nil || !old.Unstored {
+			return nil, nil
+		}
+		n := *old
+		n.Unstored = false
+		return edits{n.key(): encode(n)}, nil
+	})
+}
+
+// KeyStatus names, in order, the nodes that have stored no certificate of the current generation, unless they are revoked or have expired.
 func (a *Authority) KeyStatus() *auth.KeyStatus {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	s, now := a.signer.Load(), a.o.Now()
 	k := &auth.KeyStatus{Generation: s.Stage().Generation(), Authority: s.Fingerprint().String(), Rotating: s.Stage().Rotating(), Nodes: []string{}}
 	for _, n := range a.nodes {
-		if n.Generation < k.Generation && !n.Revoked && now.Before(n.Expires) {
+		behind := n.Generation < k.Generation || n.Unstored
+		if behind && !n.Revoked && now.Before(n.Expires) {
 			k.Nodes = append(k.Nodes, n.Name)
 		}
 	}

@@ -82,3 +82,40 @@ func TestANewKeyOfCapabilitiesIsKnownBeforeItSigns(t *testing.T) {
 		t.Errorf("afterwards: %v", after)
 	}
 }
+
+func TestKeyStatusCountsOnlyStoredCertificates(t *testing.T) {
+	o := newOffice(t)
+	first := petition(o.token(auth.Order{}), "full")
+	old := must(o.grant(first, nil))
+	old.Authority = o.signer.Load().Fingerprint()
+	must(0, o.Rotate(t.Context(), permit.Key{1}))
+	wantBehind := func(when string, want ...string) {
+		t.Helper()
+		o.crash()
+		if got := o.KeyStatus().Nodes; !slices.Equal(got, want) {
+			t.Errorf("%s: %q are behind, want %q", when, got, want)
+		}
+	}
+	renew := func() *auth.Certificate {
+		p := renewal(old, first.Key)
+		p.WillConfirm = true
+		c := must(o.grant(p, old))
+		c.Authority = o.signer.Load().Fingerprint()
+		return c
+	}
+	confirm := func(shown *auth.Certificate) {
+		must(o.Grant(t.Context(), &auth.Petition{FSName: "strake", Stored: true}, shown, nil, nil))
+	}
+
+	renew()
+	wantBehind("issued", "full")
+	renewed := renew()
+	wantBehind("issued twice", "full")
+	confirm(nil)
+	confirm(old)
+	wantBehind("confirmed without the new certificate", "full")
+	confirm(renewed)
+	wantBehind("stored")
+	renew()
+	wantBehind("renewed by another process of the node")
+}
