@@ -86,7 +86,7 @@ func (n *Node) join(ctx context.Context) (err error) {
 func (n *Node) joinOptions() auth.Options {
 	c := &n.o.Config
 	o := auth.Options{FSName: c.FSName, MGS: c.MGS, Name: c.NodeName, Token: string(c.Token), TokenFile: c.TokenFile, Dir: c.CertDir,
-		Timeout: c.MGSTimeout, Log: n.log}
+		Inherited: n.o.Inherited, Hold: n.o.Hold, Timeout: c.MGSTimeout, Log: n.log}
 	for role, count := range map[rpc.Roles]int{rpc.RoleMDS: c.MDTs(), rpc.RoleOSS: c.OSTs(), rpc.RoleClient: len(c.Mounts)} {
 		if count > 0 {
 			o.Roles |= role
@@ -195,6 +195,14 @@ func (n *Node) Certificate() (issued, expires time.Time) {
 		return c.Issued, c.Expires
 	}
 	return issued, expires
+}
+
+// CertifiedName is the name in the node's certificate, and empty without TLS.
+func (n *Node) CertifiedName() string {
+	if n.trust.keeper == nil {
+		return ""
+	}
+	return n.trust.guard.Credential().Node
 }
 
 // evictRevoked ends the exports of revoked nodes, whose connections are cut already: their locks go to others now, and no recovery waits for them.

@@ -21,6 +21,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/longlock"
+	"github.com/strakefs/strake/internal/takeover"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/replica"
@@ -46,6 +47,9 @@ type Options struct {
 	StateDir string
 	// AdminJobs gets the runners of drain, rebalance, compaction and backup. If it is nil, only their parameters reach them.
 	AdminJobs *admin.Jobs
+	// Inherited and Hold are those of auth.Options, for the worker of a client. Both may be nil.
+	Inherited *takeover.Credential
+	Hold      func(takeover.Credential)
 	// Machine is zero, except in a simulation.
 	Machine Machine
 }

@@ -30,6 +30,8 @@ type Setting struct {
 	Origin string
 	// Exposed says that it is a secret in a file that every user can read.
 	Exposed bool
+	// Accepted says that the values name directories which an earlier start has checked. New does not look them up.
+	Accepted bool
 }
 
 // Settings maps key names to what is said about them.

@@ -24,6 +24,9 @@ func (s Settings) mode(name string) string {
 // A directory that exists keeps working under any name, and a leading "./" or "/./" says that a name is meant as it stands.
 func checkSpelling(_ *Config, s Settings) error {
 	for _, key := range [...]string{KeyData, KeyMount, KeyCertDir} {
+		if s[key].Accepted {
+			continue
+		}
 		for _, value := range s.list(key) {
 			dir := value
 			if key == KeyData {

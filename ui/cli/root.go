@@ -126,10 +126,7 @@ func gather(environ []string, flags config.Settings) (config.Settings, error) {
 		return nil, err
 	}
 	above := config.Merge(env, flags)
-	path, named := config.DefaultFile, false
-	if set, ok := above[config.KeyConfig]; ok {
-		path, named = set.Values[len(set.Values)-1], true
-	}
+	path, named := configFile(above)
 	var file config.Settings
 	if path != config.NoFile {
 		file, err = config.ReadFile(path)
@@ -141,4 +138,12 @@ func gather(environ []string, flags config.Settings) (config.Settings, error) {
 		}
 	}
 	return config.Merge(file, above), nil
+}
+
+// configFile returns the path of the configuration file, and whether the settings name it.
+func configFile(s config.Settings) (path string, named bool) {
+	if set, ok := s[config.KeyConfig]; ok {
+		return set.Values[len(set.Values)-1], true
+	}
+	return config.DefaultFile, false
 }

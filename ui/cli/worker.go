@@ -38,6 +38,8 @@ type note struct {
 	// Flags are those of the supervisor's command line, and Settings those in force.
 	Flags, Settings config.Settings
 	Mounts          []takeover.Identity
+	// Credential is nil without TLS, and in a note of release 0.3.0.
+	Credential *takeover.Credential
 }
 
 func (n *note) encode() []byte {
@@ -54,7 +56,8 @@ type worker struct {
 	link *supervisor.Link
 
 	mu   sync.Mutex
-	note note // Settings guarded by mu
+	note note // Settings and Credential guarded by mu
+	isUp bool // guarded by mu
 }
 
 // work runs a worker to its end, and returns its exit status.
@@ -81,7 +84,7 @@ func (w *worker) run(deps Deps) error {
 		return fmt.Errorf("version %s cannot take over a mount of the running one: unmount and mount again", BuildVersion(deps.Version))
 	}
 	src := &source{environ: deps.Environ, flags: w.note.Flags, running: w.note.Settings, changed: w.setSettings}
-	if w.link.Reason == takeover.Restart {
+	if w.link.Reason == takeover.Restart && canReadAgain(src.environ, src.flags) {
 		next, err := gather(src.environ, src.flags)
 		if err != nil {
 			return err
@@ -90,6 +93,9 @@ func (w *worker) run(deps Deps) error {
 			return err
 		}
 		w.note.Settings = src.running
+	}
+	if w.succeeds() {
+		acceptDirectories(src.running)
 	}
 	cfg, err := src.use()
 	if cfg, err = asService(deps.Environ, cfg, err); err != nil {
@@ -100,6 +106,31 @@ func (w *worker) run(deps Deps) error {
 		return deps.StartWorker(ctx, cfg, log, w.takeover())
 	}
 	return runNode(context.Background(), deps, cfg, src)
+}
+
+// canReadAgain reports whether a restart reads the configuration file. If that is gone, or was a pipe, the settings in force stay.
+func canReadAgain(environ []string, flags config.Settings) bool {
+	env, _ := config.FromEnv(environ) // gather reports an error.
+	path, _ := configFile(config.Merge(env, flags))
+	if path == config.NoFile {
+		return true
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return !errors.Is(err, os.ErrNotExist)
+	}
+	return info.Mode().IsRegular()
+}
+
+// acceptDirectories keeps a successor from looking up what the first start has checked. The directory of certificates may be gone, and
+// a mount point may be unmounted, or have nobody to serve it.
+func acceptDirectories(s config.Settings) {
+	for _, key := range []string{config.KeyMount, config.KeyCertDir} {
+		if setting, ok := s[key]; ok {
+			setting.Accepted = true
+			s[key] = setting
+		}
+	}
 }
 
 // successorSettings are the next ones, unless they change what a mount cannot.
@@ -116,7 +147,7 @@ func successorSettings(running, next config.Settings) (config.Settings, error) {
 func (w *worker) succeeds() bool { return w != nil && w.link.Reason != takeover.First }
 
 func (w *worker) takeover() *takeover.Worker {
-	t := &takeover.Worker{PID: w.link.PID, Reason: w.link.Reason, Taken: w.link.Taken}
+	t := &takeover.Worker{PID: w.link.PID, Reason: w.link.Reason, Taken: w.link.Taken, Credential: w.note.Credential, Hold: w.setCredential}
 	for i, identity := range w.note.Mounts {
 		t.Kept = append(t.Kept, takeover.Kept{Identity: identity, Connection: w.link.Descriptors[2*i], Ledger: w.link.Descriptors[2*i+1]})
 	}
@@ -146,6 +177,7 @@ func (w *worker) up(version string, node Worker, mounts []mounttab.Entry) {
 			descriptors = append(descriptors, kept.Connection, kept.Ledger)
 		}
 	}
+	w.isUp = true
 	w.link.Up(version, w.note.encode(), mounts, descriptors)
 }
 
@@ -154,6 +186,16 @@ func (w *worker) setSettings(s config.Settings) {
 	defer w.mu.Unlock()
 	w.note.Settings = s
 	w.link.SetNote(w.note.encode())
+}
+
+func (w *worker) setCredential(c takeover.Credential) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.note.Credential = &c
+	// Until it is up, a restart's note has settings that a rollback must not get.
+	if w.isUp || w.link.Reason != takeover.Restart {
+		w.link.SetNote(w.note.encode())
+	}
 }
 
 // relaySignals passes on the signals that the supervisor gets, and those that this process gets. systemd and a terminal send each one to both,

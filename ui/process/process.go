@@ -141,7 +141,7 @@ func (p *Process) start(ctx context.Context) error {
 func (p *Process) startNode(ctx context.Context, fails *failpoint.Set) (*server.Node, error) {
 	node, err := server.Start(ctx, server.Options{
 		Config: p.cfg, Log: p.log, Stats: p.stats, FailPoints: fails, Answer: p.answer, StateDir: disks.StateDir(),
-		AdminJobs: &p.adminJobs, Verdict: p.dash.Verdicts().Public,
+		AdminJobs: &p.adminJobs, Verdict: p.dash.Verdicts().Public, Inherited: p.worker.Credential, Hold: p.worker.Hold,
 	})
 	if err != nil {
 		return nil, err

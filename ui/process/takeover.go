@@ -3,10 +3,12 @@ package process
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"sync"
 	"time"
 
@@ -44,12 +46,21 @@ func (p *Process) succeed(ctx context.Context) (err error) {
 	if w.Reason != takeover.Restart {
 		p.dropBusyPort()
 	}
+	if err := p.checkDashCertificate(); err != nil {
+		return err
+	}
+	// A token has done its work at the first start. It may have expired, and reading a pipe again would wait for ever.
+	p.cfg.Token = ""
+	p.cfg.TokenFile = ""
 	fails := p.registerProcess()
 	if err := p.makeDash(); err != nil {
 		return err
 	}
 	node, err := p.startNode(ctx, fails)
 	if err != nil {
+		return err
+	}
+	if err := p.checkSameNode(ctx, node.CertifiedName()); err != nil {
 		return err
 	}
 	options := p.allMountOptions(node)
@@ -136,6 +147,37 @@ func (p *Process) dropBusyPort() {
 	}
 	p.log.Warn("no dashboard until the next strake client restart", "err", err)
 	p.cfg.HTTP = ""
+}
+
+// checkDashCertificate does without the dashboard if the files of --http-cert and --http-key are gone or were pipes. Files with a bad content
+// fail a restart, which changes nothing. After a crash or a rollback no other worker would follow.
+func (p *Process) checkDashCertificate() error {
+	if p.cfg.HTTP == "" || p.cfg.HTTPCert == "" {
+		return nil
+	}
+	if addr, err := net.ResolveTCPAddr("tcp", p.cfg.HTTP); err == nil && addr.IP.IsLoopback() { // It is served without TLS.
+		return nil
+	}
+	err := errors.Join(checkRegular(p.cfg.HTTPCert), checkRegular(p.cfg.HTTPKey))
+	if err == nil {
+		_, err = tls.LoadX509KeyPair(p.cfg.HTTPCert, p.cfg.HTTPKey)
+		if err != nil && p.worker.Reason == takeover.Restart {
+			return fmt.Errorf("the dashboard's certificate %s: %w: check --http-cert and --http-key", p.cfg.HTTPCert, err)
+		}
+	}
+	if err != nil {
+		p.log.Warn("no dashboard until the next strake client restart", "err", err)
+		p.cfg.HTTP = ""
+	}
+	return nil
+}
+
+func checkRegular(path string) error {
+	info, err := os.Stat(path)
+	if err == nil && !info.Mode().IsRegular() {
+		return fmt.Errorf("%s is no regular file", path)
+	}
+	return err
 }
 
 // setParams repeats what was set by hand. This version may lack a parameter, or refuse its value.
