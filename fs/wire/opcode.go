@@ -131,6 +131,8 @@ const (
 	OpProve
 	// OpSnapshot is an MDT's list of snapshots, or its order to make one (SnapshotRequest, SnapshotReply).
 	OpSnapshot
+	// OpReserve prepares a truncate or a punch (ReserveRequest, ReserveReply).
+	OpReserve
 )
 
 // Calls of a server to a client.
@@ -181,7 +183,7 @@ var opNames = map[Op]string{
 	OpBlockingBatch: "ldlm_bl_batch", OpOpenAhead: "open_ahead", OpFailCopy: "fail_copy", OpMirror: "mirror", OpHeal: "heal",
 	OpTrash: "trash", OpReclaim: "reclaim", OpDelegate: "delegate", OpBatch: "batch", OpRecall: "writeback_recall",
 	OpProve: "prove", OpAnnounceTruncate: "announce_truncate", OpTruncateNotice: "truncate_notice", OpReissue: "reissue",
-	OpSnapshot: "snapshot", OpSnapshotDiff: "snapshot_diff",
+	OpSnapshot: "snapshot", OpSnapshotDiff: "snapshot_diff", OpReserve: "reserve",
 }
 
 // Known reports whether the operation is one of this version.

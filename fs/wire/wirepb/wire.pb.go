@@ -204,6 +204,8 @@ const (
 	HealRequest_HISTORY HealRequest_Verb = 15
 	// COMBINE is FETCH of the sum of terms, each multiplied by its factor. The range is whole blocks up to the object's end, and at most 1 MiB.
 	HealRequest_COMBINE HealRequest_Verb = 16
+	// DISMISS takes the damaged history of the objects in dismissed, which no file has, off the list of damaged files. It tells damaged_history.
+	HealRequest_DISMISS HealRequest_Verb = 17
 )
 
 // Enum value maps for HealRequest_Verb.
@@ -226,6 +228,7 @@ var (
 		14: "FETCH",
 		15: "HISTORY",
 		16: "COMBINE",
+		17: "DISMISS",
 	}
 	HealRequest_Verb_value = map[string]int32{
 		"STATE":           0,
@@ -245,6 +248,7 @@ var (
 		"FETCH":           14,
 		"HISTORY":         15,
 		"COMBINE":         16,
+		"DISMISS":         17,
 	}
 )
 
@@ -272,7 +276,7 @@ func (x HealRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HealRequest_Verb.Descriptor instead.
 func (HealRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{147, 0}
+	return file_wire_proto_rawDescGZIP(), []int{149, 0}
 }
 
 type HistoryRequest_Verb int32
@@ -340,7 +344,7 @@ func (x HistoryRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HistoryRequest_Verb.Descriptor instead.
 func (HistoryRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{149, 0}
+	return file_wire_proto_rawDescGZIP(), []int{151, 0}
 }
 
 type SnapshotRequest_Verb int32
@@ -392,7 +396,7 @@ func (x SnapshotRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotRequest_Verb.Descriptor instead.
 func (SnapshotRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{151, 0}
+	return file_wire_proto_rawDescGZIP(), []int{153, 0}
 }
 
 type SnapshotRequest_Cut_Part int32
@@ -442,7 +446,7 @@ func (x SnapshotRequest_Cut_Part) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotRequest_Cut_Part.Descriptor instead.
 func (SnapshotRequest_Cut_Part) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{151, 0, 0}
+	return file_wire_proto_rawDescGZIP(), []int{153, 0, 0}
 }
 
 type Empty struct {
@@ -5259,7 +5263,10 @@ type RegisterRequest struct {
 	// failure_domain is as in Target.
 	FailureDomain []byte `protobuf:"bytes,8,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"`
 	// proves says that the target knows incarnations: see Proof.
-	Proves        bool `protobuf:"varint,20,opt,name=proves,proto3" json:"proves,omitempty"`
+	Proves bool `protobuf:"varint,20,opt,name=proves,proto3" json:"proves,omitempty"`
+	// history has how far the latest incarnations of an OST's directory have come. One without an incarnation is a transno below which the
+	// directory counts as having all. It is empty if the OST cannot tell.
+	History       []*Position `protobuf:"bytes,21,rep,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5355,6 +5362,13 @@ func (x *RegisterRequest) GetProves() bool {
 		return x.Proves
 	}
 	return false
+}
+
+func (x *RegisterRequest) GetHistory() []*Position {
+	if x != nil {
+		return x.History
+	}
+	return nil
 }
 
 type RegisterReply struct {
@@ -12431,6 +12445,8 @@ type PunchRequest struct {
 	End       uint64 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
 	MtimeSec  int64  `protobuf:"zigzag64,4,opt,name=mtime_sec,json=mtimeSec,proto3" json:"mtime_sec,omitempty"`
 	MtimeNsec uint32 `protobuf:"varint,5,opt,name=mtime_nsec,json=mtimeNsec,proto3" json:"mtime_nsec,omitempty"`
+	// reserved says that the sender has just sent a RESERVE for these bytes.
+	Reserved bool `protobuf:"varint,6,opt,name=reserved,proto3" json:"reserved,omitempty"`
 	// cancels are locks of the sender to take back first, by the server's handles (early lock cancel).
 	Cancels []uint64 `protobuf:"fixed64,40,rep,packed,name=cancels,proto3" json:"cancels,omitempty"`
 	// lock is a lock of the sender, by the server's handle, that covers bytes of the request; 0: the server takes one of its
@@ -12505,6 +12521,13 @@ func (x *PunchRequest) GetMtimeNsec() uint32 {
 	return 0
 }
 
+func (x *PunchRequest) GetReserved() bool {
+	if x != nil {
+		return x.Reserved
+	}
+	return false
+}
+
 func (x *PunchRequest) GetCancels() []uint64 {
 	if x != nil {
 		return x.Cancels
@@ -12515,6 +12538,132 @@ func (x *PunchRequest) GetCancels() []uint64 {
 func (x *PunchRequest) GetLock() uint64 {
 	if x != nil {
 		return x.Lock
+	}
+	return 0
+}
+
+// ReserveRequest announces a PUNCH or a FALLOCATE that makes bytes zeros or cuts them off. It changes no byte. It fails with ENOSPC if the OST
+// lacks the room for the old bytes that snapshots need.
+type ReserveRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Object *Object                `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	// start and end are as in PunchRequest.
+	Start uint64 `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`
+	End   uint64 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
+	// save has the OST save the old bytes. It follows a request without save.
+	Save bool `protobuf:"varint,4,opt,name=save,proto3" json:"save,omitempty"`
+	// lock is as in PunchRequest.
+	Lock          uint64 `protobuf:"fixed64,30,opt,name=lock,proto3" json:"lock,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReserveRequest) Reset() {
+	*x = ReserveRequest{}
+	mi := &file_wire_proto_msgTypes[136]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReserveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReserveRequest) ProtoMessage() {}
+
+func (x *ReserveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[136]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReserveRequest.ProtoReflect.Descriptor instead.
+func (*ReserveRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{136}
+}
+
+func (x *ReserveRequest) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *ReserveRequest) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *ReserveRequest) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *ReserveRequest) GetSave() bool {
+	if x != nil {
+		return x.Save
+	}
+	return false
+}
+
+func (x *ReserveRequest) GetLock() uint64 {
+	if x != nil {
+		return x.Lock
+	}
+	return 0
+}
+
+type ReserveReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// unsaved_bytes answers a request without save.
+	UnsavedBytes  uint64 `protobuf:"varint,1,opt,name=unsaved_bytes,json=unsavedBytes,proto3" json:"unsaved_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReserveReply) Reset() {
+	*x = ReserveReply{}
+	mi := &file_wire_proto_msgTypes[137]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReserveReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReserveReply) ProtoMessage() {}
+
+func (x *ReserveReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[137]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReserveReply.ProtoReflect.Descriptor instead.
+func (*ReserveReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{137}
+}
+
+func (x *ReserveReply) GetUnsavedBytes() uint64 {
+	if x != nil {
+		return x.UnsavedBytes
 	}
 	return 0
 }
@@ -12536,6 +12685,8 @@ type FallocateRequest struct {
 	QuotaCheck bool `protobuf:"varint,10,opt,name=quota_check,json=quotaCheck,proto3" json:"quota_check,omitempty"`
 	// quota_again is as in WriteRequest.
 	QuotaAgain bool `protobuf:"varint,11,opt,name=quota_again,json=quotaAgain,proto3" json:"quota_again,omitempty"`
+	// reserved is as in PunchRequest.
+	Reserved bool `protobuf:"varint,12,opt,name=reserved,proto3" json:"reserved,omitempty"`
 	// cancels are locks of the sender to take back first, by the server's handles (early lock cancel).
 	Cancels []uint64 `protobuf:"fixed64,40,rep,packed,name=cancels,proto3" json:"cancels,omitempty"`
 	// lock is a lock of the sender, by the server's handle, that covers bytes of the request; 0: the server takes one of its
@@ -12547,7 +12698,7 @@ type FallocateRequest struct {
 
 func (x *FallocateRequest) Reset() {
 	*x = FallocateRequest{}
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12559,7 +12710,7 @@ func (x *FallocateRequest) String() string {
 func (*FallocateRequest) ProtoMessage() {}
 
 func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12572,7 +12723,7 @@ func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FallocateRequest.ProtoReflect.Descriptor instead.
 func (*FallocateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{136}
+	return file_wire_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *FallocateRequest) GetObject() *Object {
@@ -12652,6 +12803,13 @@ func (x *FallocateRequest) GetQuotaAgain() bool {
 	return false
 }
 
+func (x *FallocateRequest) GetReserved() bool {
+	if x != nil {
+		return x.Reserved
+	}
+	return false
+}
+
 func (x *FallocateRequest) GetCancels() []uint64 {
 	if x != nil {
 		return x.Cancels
@@ -12681,7 +12839,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12693,7 +12851,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12706,7 +12864,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{137}
+	return file_wire_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *SeekRequest) GetObject() *Object {
@@ -12748,7 +12906,7 @@ type GlimpseRequest struct {
 
 func (x *GlimpseRequest) Reset() {
 	*x = GlimpseRequest{}
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12760,7 +12918,7 @@ func (x *GlimpseRequest) String() string {
 func (*GlimpseRequest) ProtoMessage() {}
 
 func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12773,7 +12931,7 @@ func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseRequest.ProtoReflect.Descriptor instead.
 func (*GlimpseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{138}
+	return file_wire_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *GlimpseRequest) GetObject() *Object {
@@ -12805,7 +12963,7 @@ type AdviseRequest struct {
 
 func (x *AdviseRequest) Reset() {
 	*x = AdviseRequest{}
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12817,7 +12975,7 @@ func (x *AdviseRequest) String() string {
 func (*AdviseRequest) ProtoMessage() {}
 
 func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12830,7 +12988,7 @@ func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseRequest.ProtoReflect.Descriptor instead.
 func (*AdviseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{139}
+	return file_wire_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *AdviseRequest) GetObject() *Object {
@@ -12871,7 +13029,7 @@ type ObjectSyncRequest struct {
 
 func (x *ObjectSyncRequest) Reset() {
 	*x = ObjectSyncRequest{}
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12883,7 +13041,7 @@ func (x *ObjectSyncRequest) String() string {
 func (*ObjectSyncRequest) ProtoMessage() {}
 
 func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12896,7 +13054,7 @@ func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSyncRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{140}
+	return file_wire_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ObjectSyncRequest) GetObject() *Object {
@@ -12931,7 +13089,7 @@ type ObjectSetattrRequest struct {
 
 func (x *ObjectSetattrRequest) Reset() {
 	*x = ObjectSetattrRequest{}
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12943,7 +13101,7 @@ func (x *ObjectSetattrRequest) String() string {
 func (*ObjectSetattrRequest) ProtoMessage() {}
 
 func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12956,7 +13114,7 @@ func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSetattrRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{141}
+	return file_wire_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ObjectSetattrRequest) GetObject() *Object {
@@ -13028,7 +13186,7 @@ type PrecreateRequest struct {
 
 func (x *PrecreateRequest) Reset() {
 	*x = PrecreateRequest{}
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13040,7 +13198,7 @@ func (x *PrecreateRequest) String() string {
 func (*PrecreateRequest) ProtoMessage() {}
 
 func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13053,7 +13211,7 @@ func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateRequest.ProtoReflect.Descriptor instead.
 func (*PrecreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{142}
+	return file_wire_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *PrecreateRequest) GetGroup() uint32 {
@@ -13117,7 +13275,7 @@ type PrecreateReply struct {
 
 func (x *PrecreateReply) Reset() {
 	*x = PrecreateReply{}
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13129,7 +13287,7 @@ func (x *PrecreateReply) String() string {
 func (*PrecreateReply) ProtoMessage() {}
 
 func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13142,7 +13300,7 @@ func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateReply.ProtoReflect.Descriptor instead.
 func (*PrecreateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{143}
+	return file_wire_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *PrecreateReply) GetLast() uint64 {
@@ -13179,7 +13337,7 @@ type ListedObject struct {
 
 func (x *ListedObject) Reset() {
 	*x = ListedObject{}
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13191,7 +13349,7 @@ func (x *ListedObject) String() string {
 func (*ListedObject) ProtoMessage() {}
 
 func (x *ListedObject) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13204,7 +13362,7 @@ func (x *ListedObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedObject.ProtoReflect.Descriptor instead.
 func (*ListedObject) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{144}
+	return file_wire_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ListedObject) GetObject() *Object {
@@ -13252,15 +13410,16 @@ type Placement struct {
 	OnMdt       uint64 `protobuf:"varint,8,opt,name=on_mdt,json=onMdt,proto3" json:"on_mdt,omitempty"`
 	FileStripes uint32 `protobuf:"varint,9,opt,name=file_stripes,json=fileStripes,proto3" json:"file_stripes,omitempty"`
 	// The file's times at that moment, in nanoseconds since 1970.
-	Mtime         int64 `protobuf:"zigzag64,10,opt,name=mtime,proto3" json:"mtime,omitempty"`
-	Ctime         int64 `protobuf:"zigzag64,11,opt,name=ctime,proto3" json:"ctime,omitempty"`
+	Mtime         int64             `protobuf:"zigzag64,10,opt,name=mtime,proto3" json:"mtime,omitempty"`
+	Ctime         int64             `protobuf:"zigzag64,11,opt,name=ctime,proto3" json:"ctime,omitempty"`
+	Parity        *Placement_Parity `protobuf:"bytes,12,opt,name=parity,proto3" json:"parity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13272,7 +13431,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13285,7 +13444,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{145}
+	return file_wire_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *Placement) GetComplete() bool {
@@ -13365,6 +13524,13 @@ func (x *Placement) GetCtime() int64 {
 	return 0
 }
 
+func (x *Placement) GetParity() *Placement_Parity {
+	if x != nil {
+		return x.Parity
+	}
+	return nil
+}
+
 // DestroyRequest names objects whose last reference is gone on the MDT's disk. Destroying one that is not there succeeds.
 type DestroyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -13376,7 +13542,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13388,7 +13554,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13401,7 +13567,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{146}
+	return file_wire_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *DestroyRequest) GetGroup() uint32 {
@@ -13449,15 +13615,16 @@ type HealRequest struct {
 	History *HistoryRequest `protobuf:"bytes,17,opt,name=history,proto3" json:"history,omitempty"`
 	Terms   []*Term         `protobuf:"bytes,18,rep,name=terms,proto3" json:"terms,omitempty"`
 	// sparse lets COMBINE leave out zeros, because the range is a hole. With compare it writes nothing, and tells whether the object differs.
-	Sparse        bool `protobuf:"varint,19,opt,name=sparse,proto3" json:"sparse,omitempty"`
-	Compare       bool `protobuf:"varint,20,opt,name=compare,proto3" json:"compare,omitempty"`
+	Sparse        bool      `protobuf:"varint,19,opt,name=sparse,proto3" json:"sparse,omitempty"`
+	Compare       bool      `protobuf:"varint,20,opt,name=compare,proto3" json:"compare,omitempty"`
+	Dismissed     []*Object `protobuf:"bytes,21,rep,name=dismissed,proto3" json:"dismissed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HealRequest) Reset() {
 	*x = HealRequest{}
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13469,7 +13636,7 @@ func (x *HealRequest) String() string {
 func (*HealRequest) ProtoMessage() {}
 
 func (x *HealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13482,7 +13649,7 @@ func (x *HealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealRequest.ProtoReflect.Descriptor instead.
 func (*HealRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{147}
+	return file_wire_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *HealRequest) GetVerb() HealRequest_Verb {
@@ -13625,6 +13792,13 @@ func (x *HealRequest) GetCompare() bool {
 	return false
 }
 
+func (x *HealRequest) GetDismissed() []*Object {
+	if x != nil {
+		return x.Dismissed
+	}
+	return nil
+}
+
 // Term is one source of a COMBINE. It must have length bytes of the range, and counts as zeros behind those.
 type Term struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -13637,7 +13811,7 @@ type Term struct {
 
 func (x *Term) Reset() {
 	*x = Term{}
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13649,7 +13823,7 @@ func (x *Term) String() string {
 func (*Term) ProtoMessage() {}
 
 func (x *Term) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13662,7 +13836,7 @@ func (x *Term) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Term.ProtoReflect.Descriptor instead.
 func (*Term) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{148}
+	return file_wire_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *Term) GetSource() *FetchSource {
@@ -13703,7 +13877,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13715,7 +13889,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13728,7 +13902,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{149}
+	return file_wire_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *HistoryRequest) GetVerb() HistoryRequest_Verb {
@@ -13788,7 +13962,7 @@ type ObjectVersion struct {
 
 func (x *ObjectVersion) Reset() {
 	*x = ObjectVersion{}
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13800,7 +13974,7 @@ func (x *ObjectVersion) String() string {
 func (*ObjectVersion) ProtoMessage() {}
 
 func (x *ObjectVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13813,7 +13987,7 @@ func (x *ObjectVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectVersion.ProtoReflect.Descriptor instead.
 func (*ObjectVersion) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{150}
+	return file_wire_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ObjectVersion) GetEpoch() uint32 {
@@ -13866,15 +14040,17 @@ type SnapshotRequest struct {
 	Serial uint64                 `protobuf:"varint,2,opt,name=serial,proto3" json:"serial,omitempty"`
 	Cuts   []*SnapshotRequest_Cut `protobuf:"bytes,3,rep,name=cuts,proto3" json:"cuts,omitempty"`
 	// keep_others keeps the snapshots that cuts lacks.
-	KeepOthers    bool   `protobuf:"varint,4,opt,name=keep_others,json=keepOthers,proto3" json:"keep_others,omitempty"`
-	Epoch         uint32 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	KeepOthers bool   `protobuf:"varint,4,opt,name=keep_others,json=keepOthers,proto3" json:"keep_others,omitempty"`
+	Epoch      uint32 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// restored says that cuts may have snapshots that were destroyed after the MDT's backup.
+	Restored      bool `protobuf:"varint,6,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13886,7 +14062,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13899,7 +14075,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{151}
+	return file_wire_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *SnapshotRequest) GetVerb() SnapshotRequest_Verb {
@@ -13937,19 +14113,28 @@ func (x *SnapshotRequest) GetEpoch() uint32 {
 	return 0
 }
 
+func (x *SnapshotRequest) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
+}
+
 // SnapshotReply has the highest epoch that the OST has heard of, and the bytes that it has retained in each epoch.
 type SnapshotReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Highest       uint32                 `protobuf:"varint,1,opt,name=highest,proto3" json:"highest,omitempty"`
-	Epochs        []uint32               `protobuf:"varint,2,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`
-	Bytes         []int64                `protobuf:"zigzag64,3,rep,packed,name=bytes,proto3" json:"bytes,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Highest uint32                 `protobuf:"varint,1,opt,name=highest,proto3" json:"highest,omitempty"`
+	Epochs  []uint32               `protobuf:"varint,2,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`
+	Bytes   []int64                `protobuf:"zigzag64,3,rep,packed,name=bytes,proto3" json:"bytes,omitempty"`
+	// destroyed has those cuts of a request with restored that the OST has dropped on an earlier order.
+	Destroyed     []uint32 `protobuf:"varint,4,rep,packed,name=destroyed,proto3" json:"destroyed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotReply) Reset() {
 	*x = SnapshotReply{}
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13961,7 +14146,7 @@ func (x *SnapshotReply) String() string {
 func (*SnapshotReply) ProtoMessage() {}
 
 func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13974,7 +14159,7 @@ func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReply.ProtoReflect.Descriptor instead.
 func (*SnapshotReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{152}
+	return file_wire_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *SnapshotReply) GetHighest() uint32 {
@@ -13998,6 +14183,13 @@ func (x *SnapshotReply) GetBytes() []int64 {
 	return nil
 }
 
+func (x *SnapshotReply) GetDestroyed() []uint32 {
+	if x != nil {
+		return x.Destroyed
+	}
+	return nil
+}
+
 // SnapshotDiffRequest asks what has changed below the directory seq, oid. query is a snapshots.DiffQuery as JSON.
 type SnapshotDiffRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -14011,7 +14203,7 @@ type SnapshotDiffRequest struct {
 
 func (x *SnapshotDiffRequest) Reset() {
 	*x = SnapshotDiffRequest{}
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14023,7 +14215,7 @@ func (x *SnapshotDiffRequest) String() string {
 func (*SnapshotDiffRequest) ProtoMessage() {}
 
 func (x *SnapshotDiffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14036,7 +14228,7 @@ func (x *SnapshotDiffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiffRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotDiffRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{153}
+	return file_wire_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *SnapshotDiffRequest) GetCaller() *Caller {
@@ -14077,7 +14269,7 @@ type SnapshotDiffReply struct {
 
 func (x *SnapshotDiffReply) Reset() {
 	*x = SnapshotDiffReply{}
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14089,7 +14281,7 @@ func (x *SnapshotDiffReply) String() string {
 func (*SnapshotDiffReply) ProtoMessage() {}
 
 func (x *SnapshotDiffReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14102,7 +14294,7 @@ func (x *SnapshotDiffReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiffReply.ProtoReflect.Descriptor instead.
 func (*SnapshotDiffReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{154}
+	return file_wire_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *SnapshotDiffReply) GetPage() []byte {
@@ -14126,7 +14318,7 @@ type FetchSource struct {
 
 func (x *FetchSource) Reset() {
 	*x = FetchSource{}
-	mi := &file_wire_proto_msgTypes[155]
+	mi := &file_wire_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14138,7 +14330,7 @@ func (x *FetchSource) String() string {
 func (*FetchSource) ProtoMessage() {}
 
 func (x *FetchSource) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[155]
+	mi := &file_wire_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14151,7 +14343,7 @@ func (x *FetchSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchSource.ProtoReflect.Descriptor instead.
 func (*FetchSource) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{155}
+	return file_wire_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *FetchSource) GetTarget() []byte {
@@ -14224,14 +14416,16 @@ type HealReply struct {
 	Versions []*ObjectVersion `protobuf:"bytes,30,rep,name=versions,proto3" json:"versions,omitempty"`
 	Own      [][]byte         `protobuf:"bytes,31,rep,name=own,proto3" json:"own,omitempty"`
 	// differs answers a COMBINE with compare.
-	Differs       bool `protobuf:"varint,32,opt,name=differs,proto3" json:"differs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Differs bool `protobuf:"varint,32,opt,name=differs,proto3" json:"differs,omitempty"`
+	// damaged_history has the first of the objects whose history the OST lists as damaged, each with the file that it names.
+	DamagedHistory []*Object `protobuf:"bytes,33,rep,name=damaged_history,json=damagedHistory,proto3" json:"damaged_history,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HealReply) Reset() {
 	*x = HealReply{}
-	mi := &file_wire_proto_msgTypes[156]
+	mi := &file_wire_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14243,7 +14437,7 @@ func (x *HealReply) String() string {
 func (*HealReply) ProtoMessage() {}
 
 func (x *HealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[156]
+	mi := &file_wire_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14256,7 +14450,7 @@ func (x *HealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealReply.ProtoReflect.Descriptor instead.
 func (*HealReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{156}
+	return file_wire_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *HealReply) GetRecovering() bool {
@@ -14476,6 +14670,13 @@ func (x *HealReply) GetDiffers() bool {
 	return false
 }
 
+func (x *HealReply) GetDamagedHistory() []*Object {
+	if x != nil {
+		return x.DamagedHistory
+	}
+	return nil
+}
+
 // FenceRefusal says that a client of a file was refused by a layout fence.
 type FenceRefusal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -14488,7 +14689,7 @@ type FenceRefusal struct {
 
 func (x *FenceRefusal) Reset() {
 	*x = FenceRefusal{}
-	mi := &file_wire_proto_msgTypes[157]
+	mi := &file_wire_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14500,7 +14701,7 @@ func (x *FenceRefusal) String() string {
 func (*FenceRefusal) ProtoMessage() {}
 
 func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[157]
+	mi := &file_wire_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14513,7 +14714,7 @@ func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRefusal.ProtoReflect.Descriptor instead.
 func (*FenceRefusal) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{157}
+	return file_wire_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *FenceRefusal) GetSeq() uint64 {
@@ -14558,7 +14759,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_wire_proto_msgTypes[158]
+	mi := &file_wire_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14570,7 +14771,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[158]
+	mi := &file_wire_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14583,7 +14784,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{158}
+	return file_wire_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *TrashRequest) GetCaller() *Caller {
@@ -14680,7 +14881,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_wire_proto_msgTypes[159]
+	mi := &file_wire_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14692,7 +14893,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[159]
+	mi := &file_wire_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14705,7 +14906,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{159}
+	return file_wire_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *TrashReply) GetResult() []byte {
@@ -14725,7 +14926,7 @@ type ReclaimRequest struct {
 
 func (x *ReclaimRequest) Reset() {
 	*x = ReclaimRequest{}
-	mi := &file_wire_proto_msgTypes[160]
+	mi := &file_wire_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14737,7 +14938,7 @@ func (x *ReclaimRequest) String() string {
 func (*ReclaimRequest) ProtoMessage() {}
 
 func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[160]
+	mi := &file_wire_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14750,7 +14951,7 @@ func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
 func (*ReclaimRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{160}
+	return file_wire_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *ReclaimRequest) GetAvailBytes() uint64 {
@@ -14778,7 +14979,7 @@ type DelegateRequest struct {
 
 func (x *DelegateRequest) Reset() {
 	*x = DelegateRequest{}
-	mi := &file_wire_proto_msgTypes[161]
+	mi := &file_wire_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14790,7 +14991,7 @@ func (x *DelegateRequest) String() string {
 func (*DelegateRequest) ProtoMessage() {}
 
 func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[161]
+	mi := &file_wire_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14803,7 +15004,7 @@ func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateRequest.ProtoReflect.Descriptor instead.
 func (*DelegateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{161}
+	return file_wire_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *DelegateRequest) GetSeqs() []uint64 {
@@ -14859,7 +15060,7 @@ type QuotaOwner struct {
 
 func (x *QuotaOwner) Reset() {
 	*x = QuotaOwner{}
-	mi := &file_wire_proto_msgTypes[162]
+	mi := &file_wire_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14871,7 +15072,7 @@ func (x *QuotaOwner) String() string {
 func (*QuotaOwner) ProtoMessage() {}
 
 func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[162]
+	mi := &file_wire_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14884,7 +15085,7 @@ func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaOwner.ProtoReflect.Descriptor instead.
 func (*QuotaOwner) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{162}
+	return file_wire_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *QuotaOwner) GetUid() uint32 {
@@ -14928,7 +15129,7 @@ type DelegateReply struct {
 
 func (x *DelegateReply) Reset() {
 	*x = DelegateReply{}
-	mi := &file_wire_proto_msgTypes[163]
+	mi := &file_wire_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14940,7 +15141,7 @@ func (x *DelegateReply) String() string {
 func (*DelegateReply) ProtoMessage() {}
 
 func (x *DelegateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[163]
+	mi := &file_wire_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14953,7 +15154,7 @@ func (x *DelegateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateReply.ProtoReflect.Descriptor instead.
 func (*DelegateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{163}
+	return file_wire_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *DelegateReply) GetLayout() []byte {
@@ -15010,7 +15211,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_wire_proto_msgTypes[164]
+	mi := &file_wire_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15022,7 +15223,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[164]
+	mi := &file_wire_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15035,7 +15236,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{164}
+	return file_wire_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *BatchRequest) GetCallers() []*Caller {
@@ -15096,7 +15297,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_wire_proto_msgTypes[165]
+	mi := &file_wire_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15108,7 +15309,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[165]
+	mi := &file_wire_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15121,7 +15322,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{165}
+	return file_wire_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *Change) GetKind() uint32 {
@@ -15268,7 +15469,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_wire_proto_msgTypes[166]
+	mi := &file_wire_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15280,7 +15481,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[166]
+	mi := &file_wire_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15293,7 +15494,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{166}
+	return file_wire_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *BatchReply) GetRecovery() []byte {
@@ -15322,7 +15523,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_wire_proto_msgTypes[167]
+	mi := &file_wire_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15334,7 +15535,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[167]
+	mi := &file_wire_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15347,7 +15548,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{167}
+	return file_wire_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *RecallRequest) GetInos() []uint64 {
@@ -15374,7 +15575,7 @@ type RecallReply struct {
 
 func (x *RecallReply) Reset() {
 	*x = RecallReply{}
-	mi := &file_wire_proto_msgTypes[168]
+	mi := &file_wire_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15386,7 +15587,7 @@ func (x *RecallReply) String() string {
 func (*RecallReply) ProtoMessage() {}
 
 func (x *RecallReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[168]
+	mi := &file_wire_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15399,7 +15600,7 @@ func (x *RecallReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallReply.ProtoReflect.Descriptor instead.
 func (*RecallReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{168}
+	return file_wire_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *RecallReply) GetFloor() uint64 {
@@ -15424,7 +15625,7 @@ type TruncateNotice struct {
 
 func (x *TruncateNotice) Reset() {
 	*x = TruncateNotice{}
-	mi := &file_wire_proto_msgTypes[169]
+	mi := &file_wire_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15436,7 +15637,7 @@ func (x *TruncateNotice) String() string {
 func (*TruncateNotice) ProtoMessage() {}
 
 func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[169]
+	mi := &file_wire_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15449,7 +15650,7 @@ func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNotice.ProtoReflect.Descriptor instead.
 func (*TruncateNotice) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{169}
+	return file_wire_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *TruncateNotice) GetSeq() uint64 {
@@ -15492,7 +15693,7 @@ type TruncateNoticeReply struct {
 
 func (x *TruncateNoticeReply) Reset() {
 	*x = TruncateNoticeReply{}
-	mi := &file_wire_proto_msgTypes[170]
+	mi := &file_wire_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15504,7 +15705,7 @@ func (x *TruncateNoticeReply) String() string {
 func (*TruncateNoticeReply) ProtoMessage() {}
 
 func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[170]
+	mi := &file_wire_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15517,7 +15718,7 @@ func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNoticeReply.ProtoReflect.Descriptor instead.
 func (*TruncateNoticeReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{170}
+	return file_wire_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *TruncateNoticeReply) GetReady() bool {
@@ -15545,7 +15746,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[171]
+	mi := &file_wire_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15557,7 +15758,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[171]
+	mi := &file_wire_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15594,6 +15795,86 @@ func (x *ParentsReply_Link) GetName() []byte {
 	return nil
 }
 
+// Parity describes the data that a parity object was computed from.
+type Placement_Parity struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// data and parity are the component's code.
+	Data   uint32 `protobuf:"varint,1,opt,name=data,proto3" json:"data,omitempty"`
+	Parity uint32 `protobuf:"varint,2,opt,name=parity,proto3" json:"parity,omitempty"`
+	// seal_gen and mtime_ns are those of the component's seal.
+	SealGen uint32 `protobuf:"varint,3,opt,name=seal_gen,json=sealGen,proto3" json:"seal_gen,omitempty"`
+	MtimeNs int64  `protobuf:"zigzag64,4,opt,name=mtime_ns,json=mtimeNs,proto3" json:"mtime_ns,omitempty"`
+	// lengths are those of the stripes of the object's set.
+	Lengths       []uint64 `protobuf:"varint,5,rep,packed,name=lengths,proto3" json:"lengths,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Placement_Parity) Reset() {
+	*x = Placement_Parity{}
+	mi := &file_wire_proto_msgTypes[174]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Placement_Parity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Placement_Parity) ProtoMessage() {}
+
+func (x *Placement_Parity) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[174]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Placement_Parity.ProtoReflect.Descriptor instead.
+func (*Placement_Parity) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{147, 0}
+}
+
+func (x *Placement_Parity) GetData() uint32 {
+	if x != nil {
+		return x.Data
+	}
+	return 0
+}
+
+func (x *Placement_Parity) GetParity() uint32 {
+	if x != nil {
+		return x.Parity
+	}
+	return 0
+}
+
+func (x *Placement_Parity) GetSealGen() uint32 {
+	if x != nil {
+		return x.SealGen
+	}
+	return 0
+}
+
+func (x *Placement_Parity) GetMtimeNs() int64 {
+	if x != nil {
+		return x.MtimeNs
+	}
+	return 0
+}
+
+func (x *Placement_Parity) GetLengths() []uint64 {
+	if x != nil {
+		return x.Lengths
+	}
+	return nil
+}
+
 type SnapshotRequest_Cut struct {
 	state   protoimpl.MessageState   `protogen:"open.v1"`
 	Epoch   uint32                   `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
@@ -15609,7 +15890,7 @@ type SnapshotRequest_Cut struct {
 
 func (x *SnapshotRequest_Cut) Reset() {
 	*x = SnapshotRequest_Cut{}
-	mi := &file_wire_proto_msgTypes[172]
+	mi := &file_wire_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15621,7 +15902,7 @@ func (x *SnapshotRequest_Cut) String() string {
 func (*SnapshotRequest_Cut) ProtoMessage() {}
 
 func (x *SnapshotRequest_Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[172]
+	mi := &file_wire_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15634,7 +15915,7 @@ func (x *SnapshotRequest_Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest_Cut.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest_Cut) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{151, 0}
+	return file_wire_proto_rawDescGZIP(), []int{153, 0}
 }
 
 func (x *SnapshotRequest_Cut) GetEpoch() uint32 {
@@ -16153,7 +16434,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06Damage\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\fR\x06detail\"\xf5\x01\n" +
+	"\x06detail\x18\x03 \x01(\fR\x06detail\"\xa6\x02\n" +
 	"\x0fRegisterRequest\x12\x16\n" +
 	"\x06fsname\x18\x01 \x01(\fR\x06fsname\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12\x14\n" +
@@ -16163,7 +16444,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x06server\x18\x06 \x01(\fR\x06server\x12\x17\n" +
 	"\afs_uuid\x18\a \x01(\fR\x06fsUuid\x12%\n" +
 	"\x0efailure_domain\x18\b \x01(\fR\rfailureDomain\x12\x16\n" +
-	"\x06proves\x18\x14 \x01(\bR\x06proves\"|\n" +
+	"\x06proves\x18\x14 \x01(\bR\x06proves\x12/\n" +
+	"\ahistory\x18\x15 \x03(\v2\x15.strake.wire.PositionR\ahistory\"|\n" +
 	"\rRegisterReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x17\n" +
 	"\afs_uuid\x18\x02 \x01(\fR\x06fsUuid\x12\x15\n" +
@@ -16800,16 +17082,25 @@ const file_wire_proto_rawDesc = "" +
 	" \x01(\x04R\n" +
 	"quotaEpoch\x12\x1b\n" +
 	"\tblocks_at\x18\v \x01(\x04R\bblocksAt\x12!\n" +
-	"\fdata_version\x18\f \x01(\x04R\vdataVersion\"\xcd\x01\n" +
+	"\fdata_version\x18\f \x01(\x04R\vdataVersion\"\xe9\x01\n" +
 	"\fPunchRequest\x12+\n" +
 	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\x04R\x03end\x12\x1b\n" +
 	"\tmtime_sec\x18\x04 \x01(\x12R\bmtimeSec\x12\x1d\n" +
 	"\n" +
-	"mtime_nsec\x18\x05 \x01(\rR\tmtimeNsec\x12\x18\n" +
+	"mtime_nsec\x18\x05 \x01(\rR\tmtimeNsec\x12\x1a\n" +
+	"\breserved\x18\x06 \x01(\bR\breserved\x12\x18\n" +
 	"\acancels\x18( \x03(\x06R\acancels\x12\x12\n" +
-	"\x04lock\x18\x1e \x01(\x06R\x04lock\"\xed\x02\n" +
+	"\x04lock\x18\x1e \x01(\x06R\x04lock\"\x8d\x01\n" +
+	"\x0eReserveRequest\x12+\n" +
+	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\x04R\x03end\x12\x12\n" +
+	"\x04save\x18\x04 \x01(\bR\x04save\x12\x12\n" +
+	"\x04lock\x18\x1e \x01(\x06R\x04lock\"3\n" +
+	"\fReserveReply\x12#\n" +
+	"\runsaved_bytes\x18\x01 \x01(\x04R\funsavedBytes\"\x89\x03\n" +
 	"\x10FallocateRequest\x12+\n" +
 	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x16\n" +
@@ -16825,7 +17116,8 @@ const file_wire_proto_rawDesc = "" +
 	" \x01(\bR\n" +
 	"quotaCheck\x12\x1f\n" +
 	"\vquota_again\x18\v \x01(\bR\n" +
-	"quotaAgain\x12\x18\n" +
+	"quotaAgain\x12\x1a\n" +
+	"\breserved\x18\f \x01(\bR\breserved\x12\x18\n" +
 	"\acancels\x18( \x03(\x06R\acancels\x12\x12\n" +
 	"\x04lock\x18\x1e \x01(\x06R\x04lock\"z\n" +
 	"\vSeekRequest\x12+\n" +
@@ -16869,7 +17161,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06blocks\x18\x03 \x01(\x04R\x06blocks\x124\n" +
-	"\tplacement\x18\x04 \x01(\v2\x16.strake.wire.PlacementR\tplacement\"\xb4\x02\n" +
+	"\tplacement\x18\x04 \x01(\v2\x16.strake.wire.PlacementR\tplacement\"\xf2\x03\n" +
 	"\tPlacement\x12\x1a\n" +
 	"\bcomplete\x18\x01 \x01(\bR\bcomplete\x12\x16\n" +
 	"\x06mirror\x18\x02 \x01(\rR\x06mirror\x12\x14\n" +
@@ -16883,10 +17175,17 @@ const file_wire_proto_rawDesc = "" +
 	"\ffile_stripes\x18\t \x01(\rR\vfileStripes\x12\x14\n" +
 	"\x05mtime\x18\n" +
 	" \x01(\x12R\x05mtime\x12\x14\n" +
-	"\x05ctime\x18\v \x01(\x12R\x05ctime\"8\n" +
+	"\x05ctime\x18\v \x01(\x12R\x05ctime\x125\n" +
+	"\x06parity\x18\f \x01(\v2\x1d.strake.wire.Placement.ParityR\x06parity\x1a\x84\x01\n" +
+	"\x06Parity\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\rR\x04data\x12\x16\n" +
+	"\x06parity\x18\x02 \x01(\rR\x06parity\x12\x19\n" +
+	"\bseal_gen\x18\x03 \x01(\rR\asealGen\x12\x19\n" +
+	"\bmtime_ns\x18\x04 \x01(\x12R\amtimeNs\x12\x18\n" +
+	"\alengths\x18\x05 \x03(\x04R\alengths\"8\n" +
 	"\x0eDestroyRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x10\n" +
-	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xd7\x06\n" +
+	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\x97\a\n" +
 	"\vHealRequest\x121\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x1d.strake.wire.HealRequest.VerbR\x04verb\x12+\n" +
 	"\x06object\x18\x02 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
@@ -16909,7 +17208,8 @@ const file_wire_proto_rawDesc = "" +
 	"\ahistory\x18\x11 \x01(\v2\x1b.strake.wire.HistoryRequestR\ahistory\x12'\n" +
 	"\x05terms\x18\x12 \x03(\v2\x11.strake.wire.TermR\x05terms\x12\x16\n" +
 	"\x06sparse\x18\x13 \x01(\bR\x06sparse\x12\x18\n" +
-	"\acompare\x18\x14 \x01(\bR\acompare\"\xd9\x01\n" +
+	"\acompare\x18\x14 \x01(\bR\acompare\x121\n" +
+	"\tdismissed\x18\x15 \x03(\v2\x13.strake.wire.ObjectR\tdismissed\"\xe6\x01\n" +
 	"\x04Verb\x12\t\n" +
 	"\x05STATE\x10\x00\x12\n" +
 	"\n" +
@@ -16932,7 +17232,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x0fDIGEST_OUTDATED\x10\r\x12\t\n" +
 	"\x05FETCH\x10\x0e\x12\v\n" +
 	"\aHISTORY\x10\x0f\x12\v\n" +
-	"\aCOMBINE\x10\x10\"h\n" +
+	"\aCOMBINE\x10\x10\x12\v\n" +
+	"\aDISMISS\x10\x11\"h\n" +
 	"\x04Term\x120\n" +
 	"\x06source\x18\x01 \x01(\v2\x18.strake.wire.FetchSourceR\x06source\x12\x16\n" +
 	"\x06factor\x18\x02 \x01(\rR\x06factor\x12\x16\n" +
@@ -16961,14 +17262,15 @@ const file_wire_proto_rawDesc = "" +
 	"\tmtime_sec\x18\x04 \x01(\x12R\bmtimeSec\x12\x1d\n" +
 	"\n" +
 	"mtime_nsec\x18\x05 \x01(\rR\tmtimeNsec\x12\x14\n" +
-	"\x05sound\x18\x06 \x01(\bR\x05sound\"\xe0\x03\n" +
+	"\x05sound\x18\x06 \x01(\bR\x05sound\"\xfc\x03\n" +
 	"\x0fSnapshotRequest\x125\n" +
 	"\x04verb\x18\x01 \x01(\x0e2!.strake.wire.SnapshotRequest.VerbR\x04verb\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\x04R\x06serial\x124\n" +
 	"\x04cuts\x18\x03 \x03(\v2 .strake.wire.SnapshotRequest.CutR\x04cuts\x12\x1f\n" +
 	"\vkeep_others\x18\x04 \x01(\bR\n" +
 	"keepOthers\x12\x14\n" +
-	"\x05epoch\x18\x05 \x01(\rR\x05epoch\x1a\xe5\x01\n" +
+	"\x05epoch\x18\x05 \x01(\rR\x05epoch\x12\x1a\n" +
+	"\brestored\x18\x06 \x01(\bR\brestored\x1a\xe5\x01\n" +
 	"\x03Cut\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\rR\x05epoch\x129\n" +
 	"\x04part\x18\x02 \x01(\x0e2%.strake.wire.SnapshotRequest.Cut.PartR\x04part\x12\x18\n" +
@@ -16984,11 +17286,12 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"\x06FOLLOW\x10\x00\x12\b\n" +
 	"\x04HOLD\x10\x01\x12\v\n" +
-	"\aRELEASE\x10\x02\"W\n" +
+	"\aRELEASE\x10\x02\"u\n" +
 	"\rSnapshotReply\x12\x18\n" +
 	"\ahighest\x18\x01 \x01(\rR\ahighest\x12\x16\n" +
 	"\x06epochs\x18\x02 \x03(\rR\x06epochs\x12\x14\n" +
-	"\x05bytes\x18\x03 \x03(\x12R\x05bytes\"|\n" +
+	"\x05bytes\x18\x03 \x03(\x12R\x05bytes\x12\x1c\n" +
+	"\tdestroyed\x18\x04 \x03(\rR\tdestroyed\"|\n" +
 	"\x13SnapshotDiffRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
@@ -16999,7 +17302,7 @@ const file_wire_proto_rawDesc = "" +
 	"\vFetchSource\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\fR\x06target\x12+\n" +
 	"\x06object\x18\x02 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
-	"\x04hold\x18\x03 \x01(\x06R\x04hold\"\xab\a\n" +
+	"\x04hold\x18\x03 \x01(\x06R\x04hold\"\xe9\a\n" +
 	"\tHealReply\x12\x1e\n" +
 	"\n" +
 	"recovering\x18\x01 \x01(\bR\n" +
@@ -17041,7 +17344,8 @@ const file_wire_proto_rawDesc = "" +
 	"\vunreachable\x18\x1d \x01(\bR\vunreachable\x126\n" +
 	"\bversions\x18\x1e \x03(\v2\x1a.strake.wire.ObjectVersionR\bversions\x12\x10\n" +
 	"\x03own\x18\x1f \x03(\fR\x03own\x12\x18\n" +
-	"\adiffers\x18  \x01(\bR\adiffersJ\x04\b\x18\x10\x19\"H\n" +
+	"\adiffers\x18  \x01(\bR\adiffers\x12<\n" +
+	"\x0fdamaged_history\x18! \x03(\v2\x13.strake.wire.ObjectR\x0edamagedHistoryJ\x04\b\x18\x10\x19\"H\n" +
 	"\fFenceRefusal\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x14\n" +
@@ -17145,7 +17449,7 @@ func file_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 173)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 176)
 var file_wire_proto_goTypes = []any{
 	(ConnectReply_Verdict)(0),     // 0: strake.wire.ConnectReply.Verdict
 	(MirrorRequest_Verb)(0),       // 1: strake.wire.MirrorRequest.Verb
@@ -17289,43 +17593,46 @@ var file_wire_proto_goTypes = []any{
 	(*WriteRequest)(nil),          // 139: strake.wire.WriteRequest
 	(*ObjectReply)(nil),           // 140: strake.wire.ObjectReply
 	(*PunchRequest)(nil),          // 141: strake.wire.PunchRequest
-	(*FallocateRequest)(nil),      // 142: strake.wire.FallocateRequest
-	(*SeekRequest)(nil),           // 143: strake.wire.SeekRequest
-	(*GlimpseRequest)(nil),        // 144: strake.wire.GlimpseRequest
-	(*AdviseRequest)(nil),         // 145: strake.wire.AdviseRequest
-	(*ObjectSyncRequest)(nil),     // 146: strake.wire.ObjectSyncRequest
-	(*ObjectSetattrRequest)(nil),  // 147: strake.wire.ObjectSetattrRequest
-	(*PrecreateRequest)(nil),      // 148: strake.wire.PrecreateRequest
-	(*PrecreateReply)(nil),        // 149: strake.wire.PrecreateReply
-	(*ListedObject)(nil),          // 150: strake.wire.ListedObject
-	(*Placement)(nil),             // 151: strake.wire.Placement
-	(*DestroyRequest)(nil),        // 152: strake.wire.DestroyRequest
-	(*HealRequest)(nil),           // 153: strake.wire.HealRequest
-	(*Term)(nil),                  // 154: strake.wire.Term
-	(*HistoryRequest)(nil),        // 155: strake.wire.HistoryRequest
-	(*ObjectVersion)(nil),         // 156: strake.wire.ObjectVersion
-	(*SnapshotRequest)(nil),       // 157: strake.wire.SnapshotRequest
-	(*SnapshotReply)(nil),         // 158: strake.wire.SnapshotReply
-	(*SnapshotDiffRequest)(nil),   // 159: strake.wire.SnapshotDiffRequest
-	(*SnapshotDiffReply)(nil),     // 160: strake.wire.SnapshotDiffReply
-	(*FetchSource)(nil),           // 161: strake.wire.FetchSource
-	(*HealReply)(nil),             // 162: strake.wire.HealReply
-	(*FenceRefusal)(nil),          // 163: strake.wire.FenceRefusal
-	(*TrashRequest)(nil),          // 164: strake.wire.TrashRequest
-	(*TrashReply)(nil),            // 165: strake.wire.TrashReply
-	(*ReclaimRequest)(nil),        // 166: strake.wire.ReclaimRequest
-	(*DelegateRequest)(nil),       // 167: strake.wire.DelegateRequest
-	(*QuotaOwner)(nil),            // 168: strake.wire.QuotaOwner
-	(*DelegateReply)(nil),         // 169: strake.wire.DelegateReply
-	(*BatchRequest)(nil),          // 170: strake.wire.BatchRequest
-	(*Change)(nil),                // 171: strake.wire.Change
-	(*BatchReply)(nil),            // 172: strake.wire.BatchReply
-	(*RecallRequest)(nil),         // 173: strake.wire.RecallRequest
-	(*RecallReply)(nil),           // 174: strake.wire.RecallReply
-	(*TruncateNotice)(nil),        // 175: strake.wire.TruncateNotice
-	(*TruncateNoticeReply)(nil),   // 176: strake.wire.TruncateNoticeReply
-	(*ParentsReply_Link)(nil),     // 177: strake.wire.ParentsReply.Link
-	(*SnapshotRequest_Cut)(nil),   // 178: strake.wire.SnapshotRequest.Cut
+	(*ReserveRequest)(nil),        // 142: strake.wire.ReserveRequest
+	(*ReserveReply)(nil),          // 143: strake.wire.ReserveReply
+	(*FallocateRequest)(nil),      // 144: strake.wire.FallocateRequest
+	(*SeekRequest)(nil),           // 145: strake.wire.SeekRequest
+	(*GlimpseRequest)(nil),        // 146: strake.wire.GlimpseRequest
+	(*AdviseRequest)(nil),         // 147: strake.wire.AdviseRequest
+	(*ObjectSyncRequest)(nil),     // 148: strake.wire.ObjectSyncRequest
+	(*ObjectSetattrRequest)(nil),  // 149: strake.wire.ObjectSetattrRequest
+	(*PrecreateRequest)(nil),      // 150: strake.wire.PrecreateRequest
+	(*PrecreateReply)(nil),        // 151: strake.wire.PrecreateReply
+	(*ListedObject)(nil),          // 152: strake.wire.ListedObject
+	(*Placement)(nil),             // 153: strake.wire.Placement
+	(*DestroyRequest)(nil),        // 154: strake.wire.DestroyRequest
+	(*HealRequest)(nil),           // 155: strake.wire.HealRequest
+	(*Term)(nil),                  // 156: strake.wire.Term
+	(*HistoryRequest)(nil),        // 157: strake.wire.HistoryRequest
+	(*ObjectVersion)(nil),         // 158: strake.wire.ObjectVersion
+	(*SnapshotRequest)(nil),       // 159: strake.wire.SnapshotRequest
+	(*SnapshotReply)(nil),         // 160: strake.wire.SnapshotReply
+	(*SnapshotDiffRequest)(nil),   // 161: strake.wire.SnapshotDiffRequest
+	(*SnapshotDiffReply)(nil),     // 162: strake.wire.SnapshotDiffReply
+	(*FetchSource)(nil),           // 163: strake.wire.FetchSource
+	(*HealReply)(nil),             // 164: strake.wire.HealReply
+	(*FenceRefusal)(nil),          // 165: strake.wire.FenceRefusal
+	(*TrashRequest)(nil),          // 166: strake.wire.TrashRequest
+	(*TrashReply)(nil),            // 167: strake.wire.TrashReply
+	(*ReclaimRequest)(nil),        // 168: strake.wire.ReclaimRequest
+	(*DelegateRequest)(nil),       // 169: strake.wire.DelegateRequest
+	(*QuotaOwner)(nil),            // 170: strake.wire.QuotaOwner
+	(*DelegateReply)(nil),         // 171: strake.wire.DelegateReply
+	(*BatchRequest)(nil),          // 172: strake.wire.BatchRequest
+	(*Change)(nil),                // 173: strake.wire.Change
+	(*BatchReply)(nil),            // 174: strake.wire.BatchReply
+	(*RecallRequest)(nil),         // 175: strake.wire.RecallRequest
+	(*RecallReply)(nil),           // 176: strake.wire.RecallReply
+	(*TruncateNotice)(nil),        // 177: strake.wire.TruncateNotice
+	(*TruncateNoticeReply)(nil),   // 178: strake.wire.TruncateNoticeReply
+	(*ParentsReply_Link)(nil),     // 179: strake.wire.ParentsReply.Link
+	(*Placement_Parity)(nil),      // 180: strake.wire.Placement.Parity
+	(*SnapshotRequest_Cut)(nil),   // 181: strake.wire.SnapshotRequest.Cut
 }
 var file_wire_proto_depIdxs = []int32{
 	12,  // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
@@ -17359,124 +17666,129 @@ var file_wire_proto_depIdxs = []int32{
 	28,  // 28: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
 	54,  // 29: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
 	55,  // 30: strake.wire.Integrity.found:type_name -> strake.wire.Damage
-	53,  // 31: strake.wire.Config.targets:type_name -> strake.wire.Target
-	59,  // 32: strake.wire.Config.params:type_name -> strake.wire.Param
-	60,  // 33: strake.wire.Config.pools:type_name -> strake.wire.Pool
-	62,  // 34: strake.wire.Config.other_keys:type_name -> strake.wire.OtherKey
-	63,  // 35: strake.wire.Config.page:type_name -> strake.wire.ConfigPage
-	53,  // 36: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
-	68,  // 37: strake.wire.GatherReply.told:type_name -> strake.wire.Told
-	76,  // 38: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
-	75,  // 39: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
-	75,  // 40: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
-	75,  // 41: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
-	76,  // 42: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
-	75,  // 43: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
-	8,   // 44: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
-	79,  // 45: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
-	82,  // 46: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
-	79,  // 47: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
-	83,  // 48: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
-	8,   // 49: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
-	36,  // 50: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
-	9,   // 51: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
-	9,   // 52: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
-	85,  // 53: strake.wire.EntryReply.data:type_name -> strake.wire.Data
-	37,  // 54: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
-	8,   // 55: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
-	36,  // 56: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
-	8,   // 57: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
-	36,  // 58: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
-	8,   // 59: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
-	90,  // 60: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
-	8,   // 61: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
-	36,  // 62: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
-	8,   // 63: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
-	8,   // 64: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
-	95,  // 65: strake.wire.UnlinkRequest.remover:type_name -> strake.wire.Remover
-	9,   // 66: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
-	9,   // 67: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
-	8,   // 68: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
-	95,  // 69: strake.wire.RenameRequest.remover:type_name -> strake.wire.Remover
-	9,   // 70: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
-	9,   // 71: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
-	9,   // 72: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
-	9,   // 73: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
-	8,   // 74: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
-	9,   // 75: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
-	36,  // 76: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
-	8,   // 77: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
-	36,  // 78: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
-	36,  // 79: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
-	37,  // 80: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
-	9,   // 81: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
-	37,  // 82: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
-	8,   // 83: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
-	36,  // 84: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
-	9,   // 85: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
-	37,  // 86: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
-	8,   // 87: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
-	85,  // 88: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
-	107, // 89: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
-	108, // 90: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
-	108, // 91: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
-	85,  // 92: strake.wire.ReportReply.data:type_name -> strake.wire.Data
-	113, // 93: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
-	8,   // 94: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
-	8,   // 95: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
-	8,   // 96: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
-	36,  // 97: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
-	8,   // 98: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
-	36,  // 99: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
-	8,   // 100: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
-	36,  // 101: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
-	8,   // 102: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
-	36,  // 103: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	177, // 104: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	130, // 105: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
-	8,   // 106: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
-	1,   // 107: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
-	135, // 108: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
-	136, // 109: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	136, // 110: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	136, // 111: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	136, // 112: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	136, // 113: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	136, // 114: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	136, // 115: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	136, // 116: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	136, // 117: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	150, // 118: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
-	136, // 119: strake.wire.ListedObject.object:type_name -> strake.wire.Object
-	151, // 120: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
-	2,   // 121: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
-	136, // 122: strake.wire.HealRequest.object:type_name -> strake.wire.Object
-	151, // 123: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
-	161, // 124: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
-	155, // 125: strake.wire.HealRequest.history:type_name -> strake.wire.HistoryRequest
-	154, // 126: strake.wire.HealRequest.terms:type_name -> strake.wire.Term
-	161, // 127: strake.wire.Term.source:type_name -> strake.wire.FetchSource
-	3,   // 128: strake.wire.HistoryRequest.verb:type_name -> strake.wire.HistoryRequest.Verb
-	156, // 129: strake.wire.HistoryRequest.versions:type_name -> strake.wire.ObjectVersion
-	4,   // 130: strake.wire.SnapshotRequest.verb:type_name -> strake.wire.SnapshotRequest.Verb
-	178, // 131: strake.wire.SnapshotRequest.cuts:type_name -> strake.wire.SnapshotRequest.Cut
-	8,   // 132: strake.wire.SnapshotDiffRequest.caller:type_name -> strake.wire.Caller
-	136, // 133: strake.wire.FetchSource.object:type_name -> strake.wire.Object
-	163, // 134: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	136, // 135: strake.wire.HealReply.offer:type_name -> strake.wire.Object
-	156, // 136: strake.wire.HealReply.versions:type_name -> strake.wire.ObjectVersion
-	8,   // 137: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	168, // 138: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	8,   // 139: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	171, // 140: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	9,   // 141: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	5,   // 142: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
-	136, // 143: strake.wire.SnapshotRequest.Cut.owners:type_name -> strake.wire.Object
-	144, // [144:144] is the sub-list for method output_type
-	144, // [144:144] is the sub-list for method input_type
-	144, // [144:144] is the sub-list for extension type_name
-	144, // [144:144] is the sub-list for extension extendee
-	0,   // [0:144] is the sub-list for field type_name
+	11,  // 31: strake.wire.RegisterRequest.history:type_name -> strake.wire.Position
+	53,  // 32: strake.wire.Config.targets:type_name -> strake.wire.Target
+	59,  // 33: strake.wire.Config.params:type_name -> strake.wire.Param
+	60,  // 34: strake.wire.Config.pools:type_name -> strake.wire.Pool
+	62,  // 35: strake.wire.Config.other_keys:type_name -> strake.wire.OtherKey
+	63,  // 36: strake.wire.Config.page:type_name -> strake.wire.ConfigPage
+	53,  // 37: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
+	68,  // 38: strake.wire.GatherReply.told:type_name -> strake.wire.Told
+	76,  // 39: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
+	75,  // 40: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
+	75,  // 41: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
+	75,  // 42: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
+	76,  // 43: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
+	75,  // 44: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
+	8,   // 45: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
+	79,  // 46: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
+	82,  // 47: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
+	79,  // 48: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
+	83,  // 49: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
+	8,   // 50: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
+	36,  // 51: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
+	9,   // 52: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
+	9,   // 53: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
+	85,  // 54: strake.wire.EntryReply.data:type_name -> strake.wire.Data
+	37,  // 55: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
+	8,   // 56: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
+	36,  // 57: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
+	8,   // 58: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
+	36,  // 59: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
+	8,   // 60: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
+	90,  // 61: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
+	8,   // 62: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
+	36,  // 63: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
+	8,   // 64: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
+	8,   // 65: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
+	95,  // 66: strake.wire.UnlinkRequest.remover:type_name -> strake.wire.Remover
+	9,   // 67: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
+	9,   // 68: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
+	8,   // 69: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
+	95,  // 70: strake.wire.RenameRequest.remover:type_name -> strake.wire.Remover
+	9,   // 71: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
+	9,   // 72: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
+	9,   // 73: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
+	9,   // 74: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
+	8,   // 75: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
+	9,   // 76: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
+	36,  // 77: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
+	8,   // 78: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
+	36,  // 79: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
+	36,  // 80: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
+	37,  // 81: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
+	9,   // 82: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
+	37,  // 83: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
+	8,   // 84: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
+	36,  // 85: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
+	9,   // 86: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
+	37,  // 87: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
+	8,   // 88: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
+	85,  // 89: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
+	107, // 90: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
+	108, // 91: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
+	108, // 92: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
+	85,  // 93: strake.wire.ReportReply.data:type_name -> strake.wire.Data
+	113, // 94: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
+	8,   // 95: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
+	8,   // 96: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
+	8,   // 97: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
+	36,  // 98: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
+	8,   // 99: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
+	36,  // 100: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
+	8,   // 101: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
+	36,  // 102: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
+	8,   // 103: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
+	36,  // 104: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
+	179, // 105: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	130, // 106: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
+	8,   // 107: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
+	1,   // 108: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
+	135, // 109: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
+	136, // 110: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	136, // 111: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	136, // 112: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	136, // 113: strake.wire.ReserveRequest.object:type_name -> strake.wire.Object
+	136, // 114: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	136, // 115: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	136, // 116: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	136, // 117: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	136, // 118: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	136, // 119: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	152, // 120: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
+	136, // 121: strake.wire.ListedObject.object:type_name -> strake.wire.Object
+	153, // 122: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
+	180, // 123: strake.wire.Placement.parity:type_name -> strake.wire.Placement.Parity
+	2,   // 124: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
+	136, // 125: strake.wire.HealRequest.object:type_name -> strake.wire.Object
+	153, // 126: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
+	163, // 127: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
+	157, // 128: strake.wire.HealRequest.history:type_name -> strake.wire.HistoryRequest
+	156, // 129: strake.wire.HealRequest.terms:type_name -> strake.wire.Term
+	136, // 130: strake.wire.HealRequest.dismissed:type_name -> strake.wire.Object
+	163, // 131: strake.wire.Term.source:type_name -> strake.wire.FetchSource
+	3,   // 132: strake.wire.HistoryRequest.verb:type_name -> strake.wire.HistoryRequest.Verb
+	158, // 133: strake.wire.HistoryRequest.versions:type_name -> strake.wire.ObjectVersion
+	4,   // 134: strake.wire.SnapshotRequest.verb:type_name -> strake.wire.SnapshotRequest.Verb
+	181, // 135: strake.wire.SnapshotRequest.cuts:type_name -> strake.wire.SnapshotRequest.Cut
+	8,   // 136: strake.wire.SnapshotDiffRequest.caller:type_name -> strake.wire.Caller
+	136, // 137: strake.wire.FetchSource.object:type_name -> strake.wire.Object
+	165, // 138: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	136, // 139: strake.wire.HealReply.offer:type_name -> strake.wire.Object
+	158, // 140: strake.wire.HealReply.versions:type_name -> strake.wire.ObjectVersion
+	136, // 141: strake.wire.HealReply.damaged_history:type_name -> strake.wire.Object
+	8,   // 142: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	170, // 143: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	8,   // 144: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	173, // 145: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	9,   // 146: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	5,   // 147: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
+	136, // 148: strake.wire.SnapshotRequest.Cut.owners:type_name -> strake.wire.Object
+	149, // [149:149] is the sub-list for method output_type
+	149, // [149:149] is the sub-list for method input_type
+	149, // [149:149] is the sub-list for extension type_name
+	149, // [149:149] is the sub-list for extension extendee
+	0,   // [0:149] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -17490,7 +17802,7 @@ func file_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   173,
+			NumMessages:   176,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
