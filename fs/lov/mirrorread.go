@@ -67,13 +67,19 @@ func (m *mirror) choose(avoid copySet, off uint64) (best int, ok bool) {
 
 // awaitRead begins a wait for member i that ends when another one would serve better.
 func (m *mirror) awaitRead(ctx context.Context, p osc.Purpose, i int, avoid copySet) *osc.Wait {
-	others, candidates := osc.Alternatives{Limit: m.leaveAt()}, m.candidates(avoid|1<<i)
+	others := m.alternatives(i, avoid, m.leaveAt())
+	return m.members[i].Await(ctx, p, &others)
+}
+
+// alternatives are the members that may take over from member i once its health has reached a limit.
+func (m *mirror) alternatives(i int, avoid copySet, limit osc.Health) osc.Alternatives {
+	others, candidates := osc.Alternatives{Limit: limit}, m.candidates(avoid|1<<i)
 	for k, o := range m.members {
 		if candidates.has(k) {
 			others.OSTs[k] = o.OSC()
 		}
 	}
-	return m.members[i].Await(ctx, p, &others)
+	return others
 }
 
 // noCopy is the error of a stripe without candidates.
@@ -219,12 +225,18 @@ func (m *mirror) contact(ctx context.Context, i int) {
 
 // Version is the primary's, as the MDT counts it, unless that is away.
 func (m *mirror) Version(ctx context.Context) (n uint64, err error) {
-	avoid := copySet(0)
 	m.contact(ctx, m.primary)
-	if m.members[m.primary].health() < osc.Away {
-		avoid = ^copySet(1 << m.primary)
+	for primary := m.members[m.primary]; primary.health() < osc.Away && m.candidates(0).has(m.primary); {
+		w := primary.Await(ctx, osc.ToRead|osc.Yielding, new(m.alternatives(m.primary, 0, osc.Away)))
+		n, err = primary.Version(w)
+		if !w.End() || err == nil {
+			return n, err
+		}
+		if primary.Outdated() {
+			return 0, errLeft
+		}
 	}
-	err = m.onAny(ctx, avoid, 0, func(ctx context.Context, i int) (err error) {
+	err = m.onAny(ctx, 0, 0, func(ctx context.Context, i int) (err error) {
 		n, err = m.members[i].Version(ctx)
 		return err
 	})

@@ -91,7 +91,13 @@ func (p *pins) cutAll(size uint64, mtime attr.Time) error {
 	case alone && (end < 0 || end == longest):
 		last = -1 // no other object has anything to be cut, nor has to take over the file's end
 	}
-	return p.inOrder(first, last, func(sp *span) error { return sp.object.truncate(sp, mtime) })
+	cut := func() error {
+		return p.inOrder(first, last, func(sp *span) error { return sp.object.truncate(sp, mtime) })
+	}
+	if alone {
+		return cut()
+	}
+	return p.reserving(cut)
 }
 
 // longest is how long the file may be, as its locks tell or size, and the object that makes it so; -1 for none of them. alone says that
@@ -280,7 +286,15 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n uint64, mtime 
 		if sp := p.lastSpan(off, n); sp != nil && mode&KeepSize == 0 {
 			first = sp.tag // it makes the file as long as it will be
 		}
-		err := p.inOrder(first, -1, func(sp *span) error { return sp.object.fallocate(sp, mode|exempt, mtime) })
+		apply := func() error {
+			return p.inOrder(first, -1, func(sp *span) error { return sp.object.fallocate(sp, mode|exempt, mtime) })
+		}
+		var err error
+		if stripes, _ := p.split(); mode&(PunchHole|ZeroRange) != 0 && len(stripes) > 1 {
+			err = p.reserving(apply)
+		} else {
+			err = apply()
+		}
 		if err == nil && mode&KeepSize == 0 {
 			f.grow(e.End)
 		}

@@ -61,6 +61,8 @@ type Object struct {
 
 	// See copy.go.
 	isCopy, excused, abandoned atomic.Bool
+	// reserved is set from Reserve to EndReservation.
+	reserved atomic.Bool
 
 	permits *permit.Ring
 	slot    permit.Slot

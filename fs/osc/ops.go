@@ -111,7 +111,7 @@ func (o *Object) Sync(ctx context.Context) error {
 // Precondition: nothing in e is dirty or unanswered, and no write to e begins before it returned.
 func (o *Object) Punch(e extent.Extent, mtime attr.Time, lock ldlm.Handle) error {
 	var id wirepb.Object
-	m := wirepb.PunchRequest{Object: o.name(&id), Start: e.Start, End: e.End, MtimeSec: mtime.Sec, MtimeNsec: mtime.Nsec}
+	m := wirepb.PunchRequest{Object: o.name(&id), Start: e.Start, End: e.End, MtimeSec: mtime.Sec, MtimeNsec: mtime.Nsec, Reserved: o.reserved.Load()}
 	r, err := o.change(lock, &m.Lock, wire.OpPunch, &m)
 	if err != nil {
 		return err
@@ -141,7 +141,7 @@ func (o *Object) Fallocate(mode uint32, e extent.Extent, mtime attr.Time, lock l
 	o.mu.Unlock()
 	m := wirepb.FallocateRequest{
 		Object: o.name(&id), Mode: mode &^ Exempt, QuotaCheck: mode&Exempt == 0, Offset: e.Start, Length: e.Len(), MtimeSec: mtime.Sec, MtimeNsec: mtime.Nsec,
-		Uid: w.UID, Gid: w.GID, Project: w.Project,
+		Uid: w.UID, Gid: w.GID, Project: w.Project, Reserved: o.reserved.Load(),
 	}
 	r, err := o.change(lock, &m.Lock, wire.OpFallocate, &m)
 	firstRefused := time.Now()

@@ -88,9 +88,11 @@ type OSC struct {
 	brw atomic.Uint64
 	// scatter says that it takes scattered writes.
 	scatter atomic.Bool
-	life    lifetime
-	wg      sync.WaitGroup
-	brws    sync.Pool
+	// reserves says that it serves RESERVE.
+	reserves atomic.Bool
+	life     lifetime
+	wg       sync.WaitGroup
+	brws     sync.Pool
 	// tickets holds those that no write refers to any more.
 	tickets sync.Pool
 	figs    figures
@@ -191,6 +193,7 @@ func New(o Options) *OSC {
 // Connected takes what a connect's reply promises; call it from rpc.ImportOptions.OnConnect. It does not wait.
 func (c *OSC) Connected(r *wirepb.ConnectReply) {
 	c.scatter.Store(wire.Features(r.Features).Has(wire.FeatureRuns))
+	c.reserves.Store(wire.Features(r.Features).Has(wire.FeatureReserveHistory))
 	if r.BrwSize != 0 {
 		c.brw.Store(min(max(uint64(r.BrwSize), minRPCBytes), wire.BulkMax))
 	}

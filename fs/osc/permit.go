@@ -38,6 +38,8 @@ func (o *Object) do(ctx context.Context, r *rpc.Request) error {
 		id = m.Object
 	case *wirepb.FallocateRequest:
 		id = m.Object
+	case *wirepb.ReserveRequest:
+		id = m.Object
 	case *wirepb.SeekRequest:
 		id, mode = m.Object, permit.Read|permit.Write
 	default:

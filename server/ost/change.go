@@ -28,6 +28,11 @@ func (o *OST) changeUnderLock(e *env.Env, x *target.Export, c *rpc.Call, w wante
 		}
 		defer o.unlock(e)
 	}
+	if !ch.Reserved {
+		if _, err := o.admitImages(e, c, ch.ID, ch.Zeroing().Extent); err != nil {
+			return err
+		}
+	}
 	if err := o.disk.enter(e, c, 0); err != nil {
 		return err
 	}
@@ -62,6 +67,7 @@ func (o *OST) servePunch(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	ch := ofd.Change{Op: ofd.OpPunch, Extent: w.ext, Owner: ownerOf(m.Object, 0, 0, 0), Mtime: attr.Time{Sec: m.MtimeSec, Nsec: m.MtimeNsec}}
+	ch.Reserved = m.Reserved
 	if m.End == extent.EOF {
 		ch.Op = ofd.OpTruncate
 	}
@@ -108,6 +114,8 @@ func (o *OST) serveFallocate(e *env.Env, x *target.Export, c *rpc.Call) error {
 		Mode:   m.Mode,
 		Owner:  ownerOf(m.Object, m.Uid, m.Gid, m.Project),
 		Mtime:  attr.Time{Sec: m.MtimeSec, Nsec: m.MtimeNsec},
+
+		Reserved: m.Reserved,
 	}
 	if m.QuotaCheck && m.Mode&store.FallocPunchHole == 0 && !o.limits.slave.Unlimited() {
 		sc.admission = qsd.Admission{}

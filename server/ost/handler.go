@@ -110,6 +110,8 @@ func (h handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 			return h.o.servePunch(e, x, c)
 		}
 		return h.o.serveFallocate(e, x, c)
+	case wire.OpReserve:
+		return h.o.serveReserve(e, x, c)
 	case wire.OpEnqueue, wire.OpConvert, wire.OpCancel, wire.OpProlong:
 		return h.o.serveLocks(e, x, c)
 	case wire.OpObjectSetattr, wire.OpPrecreate, wire.OpDestroy, wire.OpQuotaSlave, wire.OpProve, wire.OpSnapshot:

@@ -287,7 +287,7 @@ func (s objects) stat(e *env.Env, id fid.ObjectID) (ofd.Attr, error) {
 	if a, known, err := s.versions.ofd.Objects.StatKnown(id); known {
 		return a, err
 	}
-	if err := s.versions.undo.AwaitEpoch(s.ctx, e, id.Epoch()); err != nil {
+	if err := s.versions.undo.AwaitVersion(s.ctx, e, id); err != nil {
 		return ofd.Attr{}, err
 	}
 	if !s.disk.try(fair.Flow{}, 0) {

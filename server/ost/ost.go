@@ -246,8 +246,9 @@ func open(o Options) (*OST, error) {
 	if objects.Accounts == nil {
 		objects.Accounts = s.limits.book
 	}
+	dismissals := &dismissals{ledger: ledger}
 	history := undo.New(s.ctx, undo.Options{
-		Name: o.Name, Device: o.Device, Tables: tableImages, Publish: target.Publish, Log: o.Log, Report: objects.Report,
+		Name: o.Name, Device: o.Device, Tables: tableImages, Publish: target.Publish, Log: o.Log, Report: dismissals.report,
 	})
 	objects.Preserver = history
 	objects.Destroyed = func(e *env.Env, id fid.ObjectID) {
@@ -256,7 +257,7 @@ func open(o Options) (*OST, error) {
 	}
 	objects.Failed = s.stopServing
 	s.ofd = ofd.New(s.ctx, objects)
-	s.scrub = scrubTarget{scrubber: s.ofd.Scrubber, history: history, ledger: ledger}
+	s.scrub = scrubTarget{scrubber: s.ofd.Scrubber, history: history, ledger: ledger, dismissals: dismissals}
 	s.versions = versions{name: o.Name, ofd: s.ofd, undo: history}
 	if err := history.Load(s.ofd); err != nil {
 		s.cancel()

@@ -105,7 +105,7 @@ func (o *OST) permitted(e *env.Env, x *target.Export, c *rpc.Call, mode permit.M
 	if id.Epoch() != 0 && mode == permit.Write {
 		return id, status.ReadOnly
 	}
-	if err := o.versions.undo.AwaitEpoch(c.Context(), e, id.Epoch()); err != nil {
+	if err := o.versions.undo.AwaitVersion(c.Context(), e, id); err != nil {
 		return id, err
 	}
 	if sc.capability, err = o.check(x, c, shown{m.Capability, id, mode, lock, false}); sc.capability.Mode != 0 {

@@ -50,7 +50,8 @@ func (r reclaimer) admit(e *env.Env, c *rpc.Call, need uint64, try func() error)
 // shouldRetry reports whether a change that has ended with err is worth repeating. Changes that were admitted side by side, or other users of the
 // disk, can make the device refuse what was admitted.
 func (r reclaimer) shouldRetry(e *env.Env, c *rpc.Call, need uint64, err error) bool {
-	return errors.Is(err, store.ErrNoSpace) && replayOf(c) == 0 && r.reclaim(c.Context(), e, need)
+	isFull := errors.Is(err, store.ErrNoSpace) || errors.Is(err, status.NoSpace) // The second is for the old bytes of snapshots.
+	return isFull && replayOf(c) == 0 && r.reclaim(c.Context(), e, need)
 }
 
 // admitAllocation checks that so many bytes are free, or held by the trash, and promised to nobody.

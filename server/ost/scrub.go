@@ -23,6 +23,8 @@ type scrubTarget struct {
 	scrubber *ofd.Scrubber
 	history  *undo.Store
 	ledger   *scrub.Ledger
+
+	dismissals *dismissals
 }
 
 // ledgerEntry converts damage for the ledger. Both name its kinds by the same words.

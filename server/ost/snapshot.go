@@ -129,6 +129,9 @@ func (s versions) serveSnapshot(e *env.Env, c *rpc.Call, recovering bool) (err e
 		r.Epochs = append(r.Epochs, uint32(epoch))
 		r.Bytes = append(r.Bytes, bytes)
 	}
+	for _, epoch := range s.undo.Destroyed(order) {
+		r.Destroyed = append(r.Destroyed, uint32(epoch))
+	}
 	c.Reply = r
 	return err
 }
@@ -144,7 +147,7 @@ func (s versions) noteOwners(e *env.Env, m *wirepb.SnapshotRequest) {
 
 func orderOf(m *wirepb.SnapshotRequest) (undo.Order, error) {
 	parts := [...]undo.Part{undo.Confirmed, undo.Missed, undo.Earlier}
-	o := undo.Order{Serial: m.Serial, KeepOthers: m.KeepOthers}
+	o := undo.Order{Serial: m.Serial, KeepOthers: m.KeepOthers, Restored: m.Restored}
 	for _, c := range m.Cuts {
 		epoch := fid.Epoch(c.Epoch)
 		if epoch == 0 || epoch > fid.MaxEpoch || uint32(c.Part) >= uint32(len(parts)) || len(o.Cuts) > int(fid.SlotList) {

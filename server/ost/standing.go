@@ -74,6 +74,20 @@ func LastMDT(kv store.KV) incarnation.MDT {
 	return s.mdt
 }
 
+// StoredHistory returns RegisterRequest.history for an OST's device.
+func StoredHistory(kv store.KV) []*wirepb.Position {
+	lost := false
+	history, err := incarnation.Load(kv, ofd.TableMeta, func(k, v []byte) {
+		if s, ok := DecodeStanding(k, v); ok {
+			lost = s.historyLost
+		}
+	})
+	if err != nil || lost {
+		return nil
+	}
+	return history.Wire()
+}
+
 // standing decides whether the OST may serve clients. It implements ofd.History, and does no I/O after Load. Its
 // mutex is taken last.
 type standing struct {

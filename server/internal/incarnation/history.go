@@ -2,7 +2,9 @@ package incarnation
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
+	"slices"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -113,4 +115,32 @@ func (h History) Last() (last Position) {
 		}
 	}
 	return last
+}
+
+// wireEnds bounds the incarnations of Wire. A current directory needs those since its last admission.
+const wireEnds = 256
+
+// Wire returns the floor and the latest ends. It is empty if the history cannot tell whether it contains a position.
+func (h History) Wire() (list []*wirepb.Position) {
+	if h.Damaged || len(h.Ends) == 0 {
+		return nil
+	}
+	for incarnation, end := range h.Ends {
+		list = append(list, Position{Incarnation: incarnation, Committed: end}.Wire())
+	}
+	slices.SortFunc(list, func(a, b *wirepb.Position) int { return cmp.Compare(b.Committed, a.Committed) })
+	return append(list[:min(len(list), wireEnds)], &wirepb.Position{Committed: h.Floor})
+}
+
+// HistoryFromWire reads what Wire has returned.
+func HistoryFromWire(list []*wirepb.Position) History {
+	h := History{Ends: map[uint64]uint64{}}
+	for _, p := range list {
+		if p.GetIncarnation() == 0 {
+			h.Floor = p.GetCommitted()
+		} else {
+			h.Ends[p.Incarnation] = p.Committed
+		}
+	}
+	return h
 }

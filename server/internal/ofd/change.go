@@ -46,6 +46,8 @@ type Change struct {
 	Replay uint64
 	// Outdated says that the change is meant for an outdated object, and is refused for any other.
 	Outdated bool
+	// Reserved says that the sender has announced the change to the Preserver.
+	Reserved bool
 }
 
 func (c *Change) truncates() bool { return c.Op == OpTruncate || c.Op == OpResize }
@@ -61,6 +63,15 @@ func (c *Change) zeroed() extent.Extent {
 		return c.Extent
 	}
 	return extent.Extent{}
+}
+
+// Zeroing describes the change for a Preserver.
+func (c *Change) Zeroing() Zeroing {
+	z := Zeroing{Extent: c.zeroed(), Truncates: c.truncates(), Mtime: c.Mtime, Reserved: c.Reserved}
+	if c.allocates() && c.Mode&store.FallocKeepSize == 0 {
+		z.LeastSize = c.Extent.End
+	}
+	return z
 }
 
 // applyTo makes the change in the file.
@@ -98,7 +109,7 @@ func (w *Writer) Change(ctx context.Context, e *env.Env, c *Change) (Result, err
 	if ob.hasApplied(c.Replay) {
 		return Result{}, nil
 	}
-	if err := w.preserver.BeforeZeroing(ctx, e, ob, c.zeroed()); err != nil {
+	if err := w.preserver.BeforeZeroing(ctx, e, ob, c.Zeroing()); err != nil {
 		return Result{}, err
 	}
 	defer w.preserver.After()

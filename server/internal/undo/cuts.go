@@ -72,6 +72,8 @@ type state struct {
 	epochs  history.Epochs
 	highest fid.Epoch
 	losses  []history.Loss
+	// mayLackCuts says that the book was damaged at the start.
+	mayLackCuts bool
 	// replaced is closed when there is a newer state.
 	replaced chan struct{}
 }
@@ -85,19 +87,28 @@ func loadState(book history.Book) (*state, error) {
 	if st.losses, err = book.Losses(); err != nil {
 		return nil, err
 	}
-	_, err = book.Each(keyCut, func(key, value []byte) { // The MDT brings a damaged one back as lost.
+	undecodable := false
+	st.mayLackCuts, err = book.Each(keyCut, func(key, value []byte) { // The MDT brings a damaged one back as lost.
 		if c, ok := decodeCut(key, value); ok {
 			st.add(c)
+		} else {
+			undecodable = true
 		}
 	})
+	st.mayLackCuts = st.mayLackCuts || undecodable
 	return st, err
 }
 
 func (st *state) clone() *state {
 	return &state{
 		cuts: slices.Clone(st.cuts), epochs: slices.Clone(st.epochs), highest: st.highest, losses: slices.Clone(st.losses),
-		replaced: make(chan struct{}),
+		mayLackCuts: st.mayLackCuts, replaced: make(chan struct{}),
 	}
+}
+
+// hasDropped reports whether the OST has been told that the snapshot of an epoch is destroyed. Each order has all older snapshots.
+func (st *state) hasDropped(epoch fid.Epoch) bool {
+	return epoch <= st.highest && !st.epochs.Has(epoch) && !st.mayLackCuts && len(st.losses) == 0
 }
 
 func (st *state) add(c Cut) {
@@ -145,6 +156,19 @@ type Order struct {
 	Cuts []Cut
 	// KeepOthers keeps the snapshots that are not listed. An MDT that was restored does not know them all.
 	KeepOthers bool
+	// Restored says that the list may have snapshots that were destroyed after the MDT's backup. The OST does not take those back.
+	Restored bool
+}
+
+// Destroyed returns the cuts of an order with Restored that an earlier order has destroyed.
+func (s *Store) Destroyed(o Order) (epochs []fid.Epoch) {
+	st := s.state.Load()
+	for _, c := range o.Cuts {
+		if o.Restored && st.hasDropped(c.Epoch) {
+			epochs = append(epochs, c.Epoch)
+		}
+	}
+	return epochs
 }
 
 var errOvertaken = status.Errorf(status.Again, "it has a newer list of snapshots")
@@ -233,7 +257,7 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 		s.book.PutHighest(tx, next.highest)
 	}
 	for _, c := range o.Cuts {
-		if next.epochs.Has(c.Epoch) {
+		if next.epochs.Has(c.Epoch) || o.Restored && was.hasDropped(c.Epoch) {
 			continue
 		}
 		switch {
@@ -266,8 +290,8 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 // noticeTime is how long a request waits for the MDT to tell of a snapshot that the OST has missed.
 const noticeTime = 30 * time.Second
 
-// AwaitEpoch waits until the OST has heard of an epoch.
-func (s *Store) AwaitEpoch(ctx context.Context, e *env.Env, epoch fid.Epoch) error {
+// awaitEpoch waits until the OST has heard of an epoch.
+func (s *Store) awaitEpoch(ctx context.Context, e *env.Env, epoch fid.Epoch) error {
 	st := s.state.Load()
 	if epoch <= st.highest {
 		return nil

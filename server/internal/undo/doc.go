@@ -24,12 +24,21 @@
 //
 // An append only publishes the header, and does not wait.
 //
+// # The way of a truncate or a punch
+//
+// Saving a long range takes steps, between which cuts may fall (zeroing.go). The change counts as made when it began: the
+// old bytes are saved once, for the snapshots before that, and later snapshots get what the object will have afterwards. A
+// change of several objects begins with its reservation, and saves its images ahead (reserve.go).
+//
 // # Invariants
 //
 // An image is on disk before its block changes. A header is published before its object changes; if a crash loses it, the
 // recovery saves it again from the object's record.
 //
 // No change runs during a cut, so each has a transno up to the cut's or has saved what it changes.
+//
+// A version that a client has read never changes. So the reader of a version that a reserved change would alter waits for
+// the change, or ends the reservation.
 //
 // A version is void if its data version is above the cut's transno. So a missed cut or a missing header never shows newer
 // bytes. Damage to the table of images voids the versions of the objects concerned.

@@ -31,6 +31,8 @@ type past struct {
 	changed    []*segment
 	written    []store.Object
 	usage      history.Usage
+	// mustBeOnDisk says that the object's change has to wait for the commit, as it does for images.
+	mustBeOnDisk bool
 }
 
 // open reads the headers of an acquired object. close must follow.

@@ -1,17 +1,15 @@
 package undo
 
 import (
-	"context"
 	"fmt"
+	"slices"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/internal/ofd"
 )
-
-// stepBytes is how much of a truncated range is saved at a time. A cut can fall between two steps.
-const stepBytes = 16 * segmentBytes
 
 // BeforeWrite implements ofd.Preserver.
 func (s *Store) BeforeWrite(e *env.Env, ob *ofd.Object, runs []extent.Extent) error {
@@ -19,7 +17,7 @@ func (s *Store) BeforeWrite(e *env.Env, ob *ofd.Object, runs []extent.Extent) er
 	if len(s.state.Load().cuts) == 0 {
 		return nil
 	}
-	err := s.save(e, ob, runs, false)
+	err := s.save(e, ob, saving{runs: runs, upTo: fid.MaxEpoch})
 	if err == nil {
 		err = s.awaitImages(e, ob.ID())
 	}
@@ -29,52 +27,8 @@ func (s *Store) BeforeWrite(e *env.Env, ob *ofd.Object, runs []extent.Extent) er
 	return err
 }
 
-// BeforeZeroing implements ofd.Preserver.
-func (s *Store) BeforeZeroing(ctx context.Context, e *env.Env, ob *ofd.Object, ext extent.Extent) error {
-	rest, begun := ext, fid.Epoch(0)
-	for {
-		s.barrier.enter(e)
-		st := s.state.Load()
-		if len(st.cuts) == 0 {
-			return nil
-		}
-		if st.highest != begun { // What was saved so far does not serve the new snapshot.
-			rest, begun = ext, st.highest
-		}
-		err := s.saveStep(e, ob, &rest)
-		if err == nil && rest.Empty() {
-			if err = s.awaitImages(e, ob.ID()); err == nil {
-				return nil
-			}
-		}
-		s.barrier.leave()
-		if err != nil {
-			return err
-		}
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-	}
-}
-
 // After implements ofd.Preserver.
 func (s *Store) After() { s.barrier.leave() }
-
-// saveStep saves the first data of a range that is about to become zeros, and takes it off rest.
-func (s *Store) saveStep(e *env.Env, ob *ofd.Object, rest *extent.Extent) error {
-	rest.End = min(rest.End, ob.Size())
-	if rest.Empty() {
-		return s.save(e, ob, nil, true)
-	}
-	next, err := s.ofd.Reader.NextData(e, ob, rest.Start)
-	if err != nil {
-		return err
-	}
-	rest.Start = min(max(rest.Start, next), rest.End)
-	step := extent.Extent{Start: rest.Start, End: min(rest.End, rest.Start+stepBytes)}
-	rest.Start = step.End
-	return s.save(e, ob, []extent.Extent{step}, true)
-}
 
 // awaitImages waits until the object's images are on disk, also those that another change has saved. Only the end of
 // the OST interrupts it.
@@ -90,29 +44,51 @@ func (s *Store) awaitImages(e *env.Env, id fid.ObjectID) error {
 	return s.o.Device.WaitCommitted(s.lifetime, saved)
 }
 
-// save publishes the header and the images that the snapshots need before runs change. With zeroes, holes stay holes,
-// and need no image.
-func (s *Store) save(e *env.Env, ob *ofd.Object, runs []extent.Extent, zeroes bool) error {
+// saving says what a change needs saved.
+type saving struct {
+	runs []extent.Extent
+	// zeroes says that the runs become zeros, so that holes need no image.
+	zeroes bool
+	// upTo is the highest epoch whose snapshot is older than the change.
+	upTo fid.Epoch
+}
+
+// save publishes the header and the images that the snapshots need before a change.
+func (s *Store) save(e *env.Env, ob *ofd.Object, what saving) error {
+	return s.alter(e, ob, func(p *past) error {
+		epochs := p.state.epochs.Within(0, what.upTo)
+		if len(epochs) == 0 {
+			return nil
+		}
+		newest := epochs[len(epochs)-1]
+		if headerAt(p.headers, newest) == nil || newest != p.state.epochs[len(p.state.epochs)-1] {
+			p.needHeader(newest)
+		}
+		reaches := p.reaches(epochs)
+		for _, w := range wantedBlocks(what.runs, reaches) {
+			if err := p.saveSegment(w, reaches, newest, what.zeroes); err != nil {
+				return fmt.Errorf("saving object %v for its snapshots: %w", ob.ID(), err)
+			}
+		}
+		return nil
+	})
+}
+
+// alter publishes what fn changes in the history of an acquired object, unless fn fails.
+func (s *Store) alter(e *env.Env, ob *ofd.Object, fn func(*past) error) error {
 	sh := s.shardOf(ob.ID())
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	p, err := s.open(e, ob)
-	if err != nil || len(p.state.cuts) == 0 {
+	if err != nil {
 		return err
 	}
 	defer p.close()
-	newest := p.state.epochs[len(p.state.epochs)-1]
-	if headerAt(p.headers, newest) == nil {
-		p.needHeader(newest)
-	}
-	reaches := p.reaches()
-	for _, w := range wantedBlocks(runs, reaches) {
-		if err := p.saveSegment(w, reaches, newest, zeroes); err != nil {
-			return fmt.Errorf("saving object %v for its snapshots: %w", ob.ID(), err)
-		}
+	if err := fn(p); err != nil {
+		return err
 	}
 	n, err := p.publish()
-	if len(p.changed) > 0 {
+	if len(p.changed) > 0 || p.mustBeOnDisk {
 		sh.saved = max(sh.saved, n)
 	}
 	return err
@@ -125,11 +101,10 @@ type reach struct {
 	epoch fid.Epoch
 }
 
-// reaches covers the bytes that the object has in any snapshot, in ascending order.
-func (p *past) reaches() (list []reach) {
+// reaches covers the bytes that the object has in any of some snapshots, in ascending order.
+func (p *past) reaches(epochs history.Epochs) (list []reach) {
 	end := uint64(0)
-	for i := len(p.state.epochs) - 1; i >= 0; i-- {
-		epoch := p.state.epochs[i]
+	for _, epoch := range slices.Backward(epochs) {
 		if size := p.headerAt(epoch).size; size > end {
 			list = append(list, reach{ext: extent.Extent{Start: end, End: size}, epoch: epoch})
 			end = size
@@ -163,24 +138,27 @@ func wantedBlocks(runs []extent.Extent, reaches []reach) (list []wanted) {
 	return list
 }
 
-// saveSegment saves those of the wanted blocks that a snapshot would read from the live object.
-func (p *past) saveSegment(w wanted, reaches []reach, newest fid.Epoch, zeroes bool) error {
-	list, err := p.s.layers(p.e, p.id, w.index, reaches[len(reaches)-1].epoch)
-	if err != nil {
-		return err
+// unsaved returns those of the wanted blocks that a snapshot would read from the live object, and the records of their segment.
+func (p *past) unsaved(w wanted, reaches []reach) (needed Blocks, list layers, err error) {
+	if list, err = p.s.layers(p.e, p.id, w.index, reaches[len(reaches)-1].epoch); err != nil {
+		return needed, nil, err
 	}
-	seg := list.at(w.index, newest)
-	var needed Blocks
 	for i := range segmentBlocks {
-		for len(reaches) > 1 && seg.offset(i) >= reaches[0].ext.End {
+		for len(reaches) > 1 && w.index*segmentBytes+uint64(i)*blockBytes >= reaches[0].ext.End {
 			reaches = reaches[1:]
 		}
 		if w.blocks.Has(i) && list.image(i, reaches[0].epoch) == nil {
 			needed.Add(i)
 		}
 	}
-	if needed == (Blocks{}) {
-		return nil
+	return needed, list, nil
+}
+
+// saveSegment saves the unsaved ones of the wanted blocks.
+func (p *past) saveSegment(w wanted, reaches []reach, newest fid.Epoch, zeroes bool) error {
+	needed, list, err := p.unsaved(w, reaches)
+	if err != nil || needed == (Blocks{}) {
+		return err
 	}
 	p.e.WillWait()
 	old, err := p.read(w.index, &needed, nil, 0)
@@ -190,5 +168,5 @@ func (p *past) saveSegment(w wanted, reaches []reach, newest fid.Epoch, zeroes b
 	if zeroes {
 		needed = old.without(&needed, imageHole)
 	}
-	return p.put(seg, &needed, old)
+	return p.put(list.at(w.index, newest), &needed, old)
 }

@@ -54,6 +54,8 @@ type Store struct {
 
 	mu sync.Mutex
 
+	reservations reservations
+
 	updating longlock.Mutex
 	serial   uint64    // of the newest order; guarded by updating
 	holding  *closure  // of the last Hold; guarded by updating

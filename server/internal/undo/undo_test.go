@@ -295,3 +295,106 @@ func TestSweepFreesWhatLiesBehindOlderVersions(t *testing.T) {
 		t.Errorf("the usage is %v: %v", usage, err)
 	}
 }
+
+// zeroings are changes of an object of 40 MiB, which take several steps to save.
+func zeroings(id fid.ObjectID) map[string]ofd.Change {
+	return map[string]ofd.Change{
+		"truncate": {ID: id, Op: ofd.OpTruncate, Extent: extent.Extent{Start: 5000, End: extent.EOF}},
+		"punch":    {ID: id, Op: ofd.OpPunch, Extent: extent.Extent{Start: 5000, End: 39<<20 + 77}},
+	}
+}
+
+func (r *rig) fillForZeroing() (size int64) {
+	for off := uint64(0); off < 40<<20; off += 1 << 20 {
+		r.write(off, bytes.Repeat([]byte{byte(1 + off>>20)}, 1<<20))
+	}
+	return 40 << 20
+}
+
+func (r *rig) heldBytes() (total int64) {
+	usage, _, err := r.Usage()
+	must(r.t, err)
+	for _, size := range usage {
+		total += size
+	}
+	return total
+}
+
+// cutsBetweenSteps is a context that makes a snapshot whenever a change looks whether to go on.
+type cutsBetweenSteps struct {
+	context.Context
+	r    *rig
+	left int
+	made []fid.Epoch
+}
+
+func (c *cutsBetweenSteps) Err() error {
+	if r := c.r; c.left > 0 {
+		c.left--
+		epoch := r.state.Load().highest + 1
+		must(r.t, errors.Join(r.Hold(c.Context, r.order, epoch), r.Release(c.Context, epoch)))
+		r.order.Cuts = append(r.order.Cuts, Cut{Epoch: epoch})
+		c.made = append(c.made, epoch)
+	}
+	return nil
+}
+
+func TestZeroingSavesOnceWhileSnapshotsPass(t *testing.T) {
+	for name, change := range zeroings(fid.ObjectID{ID: 1}) {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			size := r.fillForZeroing()
+			r.cut()
+			ctx := &cutsBetweenSteps{Context: t.Context(), r: r, left: 2}
+			_, err := r.ofd.Writer.Change(ctx, env.New(), &change)
+			must(t, err)
+			if held := r.heldBytes(); len(ctx.made) != 2 || held > size+2*blockBytes {
+				t.Errorf("with %d more snapshots, %d bytes of %d are held", len(ctx.made), held, size)
+			}
+			for _, epoch := range ctx.made {
+				r.then[epoch] = r.readLive()
+			}
+			r.write(0, bytes.Repeat([]byte{99}, 1<<20))
+			r.losePower(true)
+			r.verifyWhole()
+		})
+	}
+}
+
+func (r *rig) verifyWhole() {
+	for epoch, want := range r.then {
+		if got, err := r.readPast(epoch, 0); err != nil || !bytes.Equal(got, want) {
+			r.t.Errorf("epoch %d: %d bytes, want %d others: %v", epoch, len(got), len(want), err)
+		}
+	}
+}
+
+func TestReservedChangeNeedsNoRoom(t *testing.T) {
+	for name, change := range zeroings(fid.ObjectID{ID: 1}) {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.fillForZeroing()
+			r.cut()
+			r.Reserve(r.id, change.Extent)
+			needed, err := r.BytesToSave(env.New(), r.id, change.Extent)
+			must(t, errors.Join(err, r.SaveAhead(t.Context(), env.New(), r.id, change.Extent)))
+			if held := r.heldBytes(); held != int64(needed) {
+				t.Errorf("%d bytes were announced, and %d are saved", needed, held)
+			}
+			later := r.cut()
+			impatient, cancel := context.WithCancel(t.Context())
+			cancel()
+			if r.AwaitVersion(impatient, env.New(), r.id.At(later)) == nil || r.AwaitVersion(impatient, env.New(), r.id.At(later-1)) != nil {
+				t.Error("only the reader of the later snapshot has to wait for the change")
+			}
+			change.Reserved = true
+			_, err = r.ofd.Writer.Change(t.Context(), env.New(), &change)
+			must(t, errors.Join(err, r.AwaitVersion(impatient, env.New(), r.id.At(later))))
+			if more := r.heldBytes() - int64(needed); more > 2*blockBytes { // A punch has two edges.
+				t.Errorf("the change has saved %d more bytes", more)
+			}
+			r.then[later] = r.readLive()
+			r.verifyWhole()
+		})
+	}
+}

@@ -1,0 +1,42 @@
+package lov
+
+import "sync/atomic"
+
+// reserver is a stripe that can be changed, with the calls of osc.Object for a span. They cannot be interrupted.
+type reserver interface {
+	reserve(sp *span) (unsaved bool, err error)
+	saveAhead(sp *span) error
+	endReservation()
+}
+
+// reserving runs a change that makes the spans zeros or cuts them off, once all their OSTs have saved the old bytes that snapshots need.
+// Otherwise one that lacks the room would fail the call after others have lost their bytes. No OST saves any unless all have room.
+func (p *pins) reserving(change func() error) error {
+	stripes, _ := p.split()
+	for i := range stripes {
+		if _, ok := stripes[i].striped.(reserver); !ok {
+			return errSealed
+		}
+	}
+	defer func() {
+		for i := range stripes {
+			stripes[i].striped.(reserver).endReservation()
+		}
+	}()
+	var unsaved atomic.Bool
+	err := fanOut(stripes, func(sp *span) error {
+		some, err := sp.striped.(reserver).reserve(sp)
+		if some {
+			unsaved.Store(true)
+		}
+		return err
+	})
+	if err == nil && unsaved.Load() {
+		err = fanOut(stripes, func(sp *span) error { return sp.striped.(reserver).saveAhead(sp) })
+	}
+	if err != nil {
+		p.v.f.Unsure() // The client has taken the file for empty since an open with O_TRUNC.
+		return err
+	}
+	return change()
+}

@@ -1,0 +1,62 @@
+package ost
+
+import (
+	"sync"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/ofd"
+	"github.com/strakefs/strake/server/internal/scrub"
+)
+
+const (
+	// dismissPage is how many objects one reply to DISMISS names.
+	dismissPage = 1024
+	// dismissedMax bounds the dismissals that are remembered. The MDT dismisses a report again that is made again.
+	dismissedMax = 1 << 16
+)
+
+// dismissals keeps the history of objects that no file has off the list of damaged files. An OST that was put back has such objects
+// again, under the names of sound files. It is safe for concurrent use.
+type dismissals struct {
+	ledger *scrub.Ledger
+
+	mu        sync.Mutex
+	dismissed map[scrub.Key]bool // guarded by mu
+}
+
+// report is undo.Options.Report.
+func (d *dismissals) report(damage ofd.Damage) {
+	entry := ledgerEntry(damage)
+	d.mu.Lock()
+	dismissed := d.dismissed[entry.Key]
+	d.mu.Unlock()
+	if !dismissed {
+		d.ledger.Report(entry)
+	}
+}
+
+// serve forgets the damaged history of the request's objects, and replies with others that have some.
+func (d *dismissals) serve(m *wirepb.HealRequest, r *wirepb.HealReply) {
+	for _, o := range m.Dismissed {
+		key := scrub.Key{Kind: scrub.KindSnapshot, File: fileOf(o), Object: fid.ObjectID{Group: o.Group, ID: o.Id}}
+		d.remember(key)
+		d.ledger.Forget(key)
+	}
+	for _, entry := range d.ledger.Entries() {
+		if entry.Kind == scrub.KindSnapshot && len(r.DamagedHistory) < dismissPage {
+			r.DamagedHistory = append(r.DamagedHistory, &wirepb.Object{
+				Group: entry.Object.Group, Id: entry.Object.ID, OwnerSeq: uint64(entry.File.Seq), OwnerOid: entry.File.OID,
+			})
+		}
+	}
+}
+
+func (d *dismissals) remember(key scrub.Key) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.dismissed == nil || len(d.dismissed) >= dismissedMax {
+		d.dismissed = map[scrub.Key]bool{}
+	}
+	d.dismissed[key] = true
+}
