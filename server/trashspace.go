@@ -76,17 +76,20 @@ func (t *trashSpace) forOST(ctx context.Context, o *osp.OSP, need uint64) error 
 		}
 		avail, inodes := headroom(s)
 		lack := mdt.Shortage{Bytes: int64(need) + avail - int64(s.AvailBytes), Inodes: inodes - int64(s.FreeInodes), OnOST: shares}
-		totals := trash.Totals()
-		if int64(need)-int64(s.AvailBytes) > totals.Bytes+avail {
+		isHopeless := func() bool {
+			freed, whole := trash.FreedOnOSTs()
+			return whole && int64(need)-int64(s.AvailBytes) > min(freed, trash.Totals().Bytes)+avail
+		}
+		if isHopeless() {
 			if err := trash.AwaitCloses(ctx, quota.ID{}); err != nil {
 				return err
 			}
-			totals = trash.Totals()
 		}
+		totals := trash.Totals()
 		switch {
 		case need > 0 && s.AvailBytes >= need, need == 0 && lack.Bytes <= 0 && lack.Inodes <= 0:
 			return nil
-		case need > s.TotalBytes, !totals.Counting && int64(need)-int64(s.AvailBytes) > totals.Bytes+avail:
+		case need > s.TotalBytes, isHopeless():
 			return errNoTrash // One fallocate that cannot succeed must not cost everybody's trash.
 		case totals != t.vainAt || t.vainUntil == nil:
 			t.vainAt, t.vainUntil = totals, map[layout.OSTIndex]time.Time{}

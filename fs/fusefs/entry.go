@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/internal/writeback"
 )
 
@@ -51,9 +52,16 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 	if err != nil {
 		return f.pathCode("lookup", h, err)
 	}
+	if isPastDevice(&a) && f.callers.Identify(h.Pid, attr.Cred{UID: h.Uid, GID: h.Gid}).UID != 0 {
+		return fuse.EACCES
+	}
 	f.putEntry(&a, h, name, out)
 	return fuse.OK
 }
+
+// isPastDevice reports whether an inode is a device in a snapshot. The kernel opens a device without a request, so only root may look
+// one up, and the kernel must not cache its name.
+func isPastDevice(a *attr.Attr) bool { return a.FID.IsAlias() && posix.IsDevice(a.Mode) }
 
 // Forget tells that the kernel has dropped a node, which so many answers had brought.
 func (f *FS) Forget(node, lookups uint64) {

@@ -166,7 +166,7 @@ func (f *FS) putEntry(a *attr.Attr, h *fuse.InHeader, name string, out *fuse.Ent
 func (f *FS) fillEntry(a *attr.Attr, h *fuse.InHeader, name string, may kernelcache.Cacheable, out *fuse.EntryOut) {
 	*out = fuse.EntryOut{NodeId: f.nodes.Child(h.NodeId, name, a), Generation: f.cache.Names.GenerationOf(a)}
 	f.putAttr(a, &out.Attr)
-	if may.Attr {
+	if may.Attr && !isPastDevice(a) {
 		t := f.c.Tell(a, f.node(h.NodeId).Ino(), pick(may.Name, name, ""))
 		out.SetEntryTimeout(pick(t.Entry, kernelcache.Timeout, 0))
 		out.SetAttrTimeout(pick(t.Attr, kernelcache.Timeout, 0))

@@ -49,10 +49,12 @@ func (q *request) readyCopies(writes bool) (retry bool, err error) {
 		}
 	}
 	g := q.h.healing
-	if elect := g.Hooks().Elect; elect != nil && q.c.Header.Op != wire.OpReopen && g.AwaitsElection(&q.op.Txn, n) {
-		q.unlockOne()
-		q.op.Env.WillWait()
-		return true, staleIfGone(elect(q.ctx(), n.FID))
+	if elect := g.Hooks().Elect; elect != nil && q.c.Header.Op != wire.OpReopen {
+		if f, awaits := g.Unelected(&q.op.Txn, n); awaits {
+			q.unlockOne()
+			q.op.Env.WillWait()
+			return true, staleIfGone(elect(q.ctx(), f))
+		}
 	}
 	edit := heal.CancelMove
 	switch {

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/posix"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
 )
@@ -122,6 +123,11 @@ func (q *request) lockOpen(f fid.FID, flags uint32) error {
 		}
 		if err := posix.MayOpen(&q.cred, q.child.Posix(), flags); err != nil {
 			return err
+		}
+		if executes(flags) && !q.replay.on && q.c.Header.Op != wire.OpReopen {
+			if err := mdd.MayExecute(&q.child); err != nil {
+				return err
+			}
 		}
 		if err := q.xs.knowsData(&q.child); err != nil {
 			return err

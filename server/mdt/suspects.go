@@ -133,7 +133,7 @@ func (s *suspects) decide(ctx context.Context, f fid.FID, r *record.Suspect, awa
 	for i := 0; exists && !spliced && i < len(r.Objects); i++ {
 		o := r.Objects[i]
 		if _, gone := away.Load(o.OST); gone {
-			answered = false
+			answered = answered && !s.mayList(f, o.Stripe)
 			continue
 		}
 		limited, cancel := context.WithTimeout(ctx, askTime)
@@ -142,7 +142,8 @@ func (s *suspects) decide(ctx context.Context, f fid.FID, r *record.Suspect, awa
 		if err != nil && status.Of(err) != status.IO { // That is of one damaged object.
 			away.Store(o.OST, true)
 		}
-		spliced, answered = err == nil && r.Changed(o, version, mtime), answered && err == nil
+		spliced = err == nil && r.Changed(o, version, mtime)
+		answered = answered && (err == nil || !s.mayList(f, o.Stripe))
 	}
 	if !spliced && !answered {
 		return false, nil
@@ -156,6 +157,16 @@ func (s *suspects) decide(ctx context.Context, f fid.FID, r *record.Suspect, awa
 		spliced = exists
 	}
 	return true, s.settleLocked(f, spliced)
+}
+
+// mayList reports whether a file may still have an object. One that was replaced while its OST was away has given the file no bytes.
+func (s *suspects) mayList(f fid.FID, object layout.Stripe) bool {
+	var n record.Inode
+	var l layout.Layout
+	if s.h.ns.NewTxn().Get(f, &n) != nil || n.DecodeLayout(&l) != nil {
+		return true
+	}
+	return slices.ContainsFunc(slices.Collect(l.Objects), func(c layout.Copy) bool { return c.Stripe == object })
 }
 
 // admit comes before a verdict is recorded.

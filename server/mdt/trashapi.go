@@ -54,6 +54,9 @@ func (t *Trash) Purge(ctx context.Context, inodes []fid.FID) error { return t.t.
 // Expire purges the entries that are older than trash_max_age.
 func (t *Trash) Expire(ctx context.Context) error { return t.t.Expire(ctx) }
 
+// FreedOnOSTs returns how much room on the OSTs purging everything would free. Until whole, it may be more.
+func (t *Trash) FreedOnOSTs() (bytes int64, whole bool) { return t.t.FreedOnOSTs() }
+
 // MayHelp reports whether the trash holds room, or has just given some up that may not show yet.
 func (t *Trash) MayHelp() bool { return t.t.MayHelp() }
 

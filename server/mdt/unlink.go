@@ -27,6 +27,9 @@ func (q *request) unlink() error {
 	if err := q.op.PrepareUnlink(q.ctx(), u); err != nil {
 		return err
 	}
+	if err := q.op.CheckRemoval(u.Inode.FID); err != nil {
+		return err
+	}
 	q.h.closeCached(q.xs, u.Inode.FID, m.Close) // Before the unlink is applied, or that handle would make an orphan.
 	if q.rep.unlink.Trash {
 		q.h.trash.Receive(&q.op, removerOf(m.Caller, m.Remover))
@@ -46,10 +49,14 @@ func (q *request) admitUnlink(m *wirepb.UnlinkRequest) error {
 			return status.Again
 		}
 	}
-	err := q.admit(m.Cancels, roomFor(!r.Trash))
+	room := mdop.Freeing
+	if r.Trash {
+		room = mdop.Normal
+	}
+	err := q.admit(m.Cancels, room)
 	if r.Trash && errors.Is(err, store.ErrNoSpace) { // On a full MDT an unlink has to make room.
 		r.Trash = false
-		return q.op.Admit(q.ctx(), mdop.Reserve)
+		return q.op.Admit(q.ctx(), mdop.Freeing)
 	}
 	return err
 }

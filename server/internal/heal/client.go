@@ -24,6 +24,19 @@ func (g *Files) AwaitsElection(t *mdd.Txn, n *record.Inode) bool {
 	return (!known || p.adopted) && t.HealEntry(n.FID) == record.HealRestored
 }
 
+// Unelected returns the file whose election an open of n has to wait for. A file of a snapshot waits if it has a code, since it reads
+// the live objects of a coded component.
+func (g *Files) Unelected(t *mdd.Txn, n *record.Inode) (f fid.FID, awaits bool) {
+	if !n.FID.IsAlias() {
+		return n.FID, g.AwaitsElection(t, n)
+	}
+	var live record.Inode
+	if !layout.IsCoded(n.Layout) || t.Retention.Live(n, &live) != nil {
+		return f, false
+	}
+	return live.FID, g.AwaitsElection(t, &live)
+}
+
 // MarkWritePending is an edit for Files.Change, which comes before anybody may write a file with copies.
 func MarkWritePending(file *File) error {
 	if file.Layout.Unsettled || !file.Layout.HasCopies() {

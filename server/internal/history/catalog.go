@@ -105,7 +105,9 @@ type List struct {
 	Highest fid.Epoch
 	// Damaged says that the list may lack snapshots, so nothing must be freed.
 	Damaged bool
-	shown   [fid.SlotList]*Snapshot
+	// Removals counts the snapshots that have left the list since the start.
+	Removals uint64
+	shown    [fid.SlotList]*Snapshot
 }
 
 // InSlot returns the snapshot that clients see in a slot, or nil.
@@ -139,10 +141,12 @@ func (l *List) Retains() bool { return len(l.All) > 0 || l.Damaged }
 
 // with returns a list that has s in the place of the snapshot of an epoch. s is nil or has that epoch.
 func (l *List) with(epoch fid.Epoch, s *Snapshot) *List {
-	next := &List{Highest: max(l.Highest, epoch), Damaged: l.Damaged}
+	next := &List{Highest: max(l.Highest, epoch), Damaged: l.Damaged, Removals: l.Removals}
 	next.All = slices.DeleteFunc(slices.Clone(l.All), func(other *Snapshot) bool { return other.Epoch == epoch })
 	if s != nil {
 		next.All = append(next.All, s)
+	} else {
+		next.Removals++
 	}
 	slices.SortFunc(next.All, func(a, b *Snapshot) int { return int(a.Epoch) - int(b.Epoch) })
 	for _, s := range next.All {

@@ -147,6 +147,9 @@ func (a aliases) locate(s *history.Snapshot, n *record.Inode) error {
 			return err
 		}
 		then.Gen = now.Gen
+		if now.Unsettled && now.HasSeal() && a.t.HealEntry(home.FID) == record.HealRestored {
+			withholdShards(&now)
+		}
 	}
 	for i := range then.Components {
 		switch c := &then.Components[i]; {
@@ -161,6 +164,19 @@ func (a aliases) locate(s *history.Snapshot, n *record.Inode) error {
 	then.Simplify()
 	n.Layout = a.t.EncodeLayout(&then)
 	return nil
+}
+
+// withholdShards makes the coded components of a backup's layout unreadable. Their objects may have been thawed and overwritten since.
+// The open of an alias waits until that is known.
+func withholdShards(l *layout.Layout) {
+	for i := range l.Components {
+		if c := &l.Components[i]; c.Coded() {
+			c.Seal.Objects = nil
+			for k := range c.Seal.Shards {
+				c.Seal.Shards[k].Lost = true
+			}
+		}
+	}
 }
 
 // takeObjects gives a component the aliases of those of its objects in the live layout that are in sync. It

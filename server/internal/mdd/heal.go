@@ -86,7 +86,7 @@ func (t *Txn) PublishBy(publish func() error) error {
 	if observed {
 		t.NS.Layouts.BeforePublish(t.layouts)
 	}
-	err := t.NS.Index.publishWith(t.Tx, t.Env, &t.Indexed, func() error { return t.NS.Trash.publish(t.trashed, publish) })
+	err := t.NS.Index.publishWith(t.Tx, t.Env, &t.Indexed, func() error { return t.publishTrashed(list, publish) })
 	if err == nil {
 		t.NS.Losses.Forget(t.Died...)
 		t.Charges.published()

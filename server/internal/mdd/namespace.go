@@ -59,6 +59,7 @@ type Namespace struct {
 	Mtimes     MtimeMarks
 	Losses     Losses
 	Trash      TrashBook
+	unheld     unheldBook
 	// Snapshots is empty until its Load, which must precede changes on a store that may have some.
 	Snapshots history.Catalog
 	// Index is absent until its Load, which must precede changes of layouts on a store that may have one.

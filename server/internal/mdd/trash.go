@@ -45,14 +45,14 @@ func (t *Txn) dropName(dir, n *record.Inode, name []byte, open bool) error {
 func (t *Txn) PutTrashed(e *record.Trashed) []byte {
 	key, value := e.Encode(t.Env)
 	t.Tx.Put(t.NS.Tables.Trash, key, value)
-	t.trashed = append(t.trashed, trashChange{key, TrashOwner(e), TrashUsageOf(e)})
+	t.trashed = append(t.trashed, trashChange{key, e.FID, TrashOwner(e), TrashUsageOf(e)})
 	return value
 }
 
 func (t *Txn) deleteTrashed(e *record.Trashed) {
 	key, _ := e.Encode(t.Env)
 	t.Tx.Delete(t.NS.Tables.Trash, key)
-	t.trashed = append(t.trashed, trashChange{key, TrashOwner(e), TrashUsage{}.Minus(TrashUsageOf(e))})
+	t.trashed = append(t.trashed, trashChange{key, e.FID, TrashOwner(e), TrashUsage{}.Minus(TrashUsageOf(e))})
 }
 
 // updateTrashed has the entry of n follow its owner and size, which change while it is still open.
@@ -167,6 +167,9 @@ func MayRestore(c *attr.Cred, dir, n *record.Inode, e *record.Trashed) error {
 		return status.TooManyLink
 	case dir.Flags&attr.FlagProjInh != 0 && dir.ProjID != n.ProjID && (!e.OwnProject || dir.FID != e.At.Dir):
 		return status.Errorf(status.CrossDevice, "the directory belongs to another project: restore to another place, and move it from there")
+	}
+	if err := mayRevive(c, n); err != nil {
+		return err
 	}
 	return posix.MayCreate(c, dir.Posix())
 }

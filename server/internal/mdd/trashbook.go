@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
@@ -28,6 +29,7 @@ type TrashBook struct {
 // trashChange is what a transaction does to the book.
 type trashChange struct {
 	key   []byte
+	file  fid.FID
 	owner quota.Owner
 	usage TrashUsage
 }
@@ -109,9 +111,26 @@ func (b *TrashBook) Sum(id quota.ID) (sum TrashUsage, whole bool) {
 	return sum, whole
 }
 
-// CountTrash enters the next slice of the table in the book, and reports whether the book is whole.
+// CountTrash enters the next slice of the table in the books, and reports whether they are whole.
 func (ns *Namespace) CountTrash(e *env.Env) (whole bool, err error) {
-	b := &ns.Trash
+	if whole, err = ns.Trash.count(ns, e, func(*record.Trashed) bool { return true }); !whole {
+		return false, err
+	}
+	list := ns.Snapshots.Pin()
+	defer ns.Snapshots.Unpin()
+	if !list.Retains() {
+		return true, nil
+	}
+	ns.unheld.follow(list)
+	t := ns.NewTxn()
+	return ns.unheld.count(ns, e, func(entry *record.Trashed) bool {
+		t.Env.Reset()
+		return t.Retention.isUnheld(list, entry.FID, TrashUsageOf(entry))
+	})
+}
+
+// count enters those entries of the next slice for which counts holds.
+func (b *TrashBook) count(ns *Namespace, e *env.Env, counts func(*record.Trashed) bool) (whole bool, err error) {
 	b.scanMu.Lock()
 	defer b.scanMu.Unlock()
 	if b.whole.Load() {
@@ -122,7 +141,9 @@ func (ns *Namespace) CountTrash(e *env.Env) (whole bool, err error) {
 		return false, fmt.Errorf("counting the trash: %w", err)
 	}
 	for i := range entries {
-		b.add(TrashOwner(&entries[i]), TrashUsageOf(&entries[i]))
+		if counts(&entries[i]) {
+			b.add(TrashOwner(&entries[i]), TrashUsageOf(&entries[i]))
+		}
 	}
 	b.scanned = next
 	b.whole.Store(next == nil)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/store"
 )
 
@@ -17,6 +19,8 @@ const (
 	Reserve
 	// Unthrottled is for a change that can neither wait nor be refused, such as the close of an evicted client's file.
 	Unthrottled
+	// Freeing is Reserve for a removal that somebody asks for. CheckRemoval must follow.
+	Freeing
 )
 
 // Reclaimer frees space on a full device. The trash is one.
@@ -40,6 +44,7 @@ const (
 // Precondition: no lock is held, unless room is Unthrottled.
 func (o *Op) Admit(ctx context.Context, room Room) (err error) {
 	dev := o.core.Device
+	o.inReserve = false
 	switch {
 	case room == Unthrottled:
 	case o.By.Replay:
@@ -48,11 +53,38 @@ func (o *Op) Admit(ctx context.Context, room Room) (err error) {
 		}
 	case room == Reserve:
 		err = dev.Throttle(ctx, true)
+	case room == Freeing:
+		err = o.throttleFreeing(ctx)
 	default:
 		err = o.throttleReclaiming(ctx)
 	}
 	o.admitted = err == nil
 	return err
+}
+
+// ErrHeld refuses a removal that would take of the device's reserve. Its kind is NoSpace.
+var ErrHeld = status.Errorf(status.NoSpace,
+	"mdt: the MDT is full, and removing what a snapshot has takes more room: destroy snapshots first, see lctl snapshot_list")
+
+// CheckRemoval follows an Admit with Freeing, once the inode that loses a name or ends is known. The reserve is for what frees room, such
+// as the sweep after a snapshot's destruction, and saving the records of an inode for a snapshot frees none.
+func (o *Op) CheckRemoval(f fid.FID) error {
+	if o.inReserve && o.Txn.Retention.HasRecordsOf(o.Txn.NS.Snapshots.List(), f) {
+		return ErrHeld
+	}
+	return nil
+}
+
+// throttleFreeing takes of the reserve only if it has to, and notes that if snapshots may keep what the operation removes.
+func (o *Op) throttleFreeing(ctx context.Context) error {
+	dev := o.core.Device
+	if o.Txn.NS.Snapshots.List().Retains() {
+		if err := dev.Throttle(ctx, false); !errors.Is(err, store.ErrNoSpace) {
+			return err
+		}
+		o.inReserve = true
+	}
+	return dev.Throttle(ctx, true)
 }
 
 func (o *Op) throttleReclaiming(ctx context.Context) error {

@@ -28,6 +28,8 @@ type Op struct {
 
 	core     *Core
 	admitted bool
+	// inReserve says that a removal was admitted on a full device that has snapshots.
+	inReserve bool
 	// compound says that BeginCompound has started the transaction.
 	compound bool
 	// pooled says that Core.Own has made the Op and its Env.

@@ -16,7 +16,7 @@ import (
 func (t *Trash) purge(ctx context.Context, e *record.Trashed, asked bool) (bool, error) {
 	o := t.ops.Own()
 	defer o.End()
-	if err := o.Admit(ctx, mdop.Reserve); err != nil {
+	if err := o.Admit(ctx, mdop.Freeing); err != nil {
 		return false, err
 	}
 	var locked record.Trashed
@@ -31,6 +31,9 @@ func (t *Trash) purge(ctx context.Context, e *record.Trashed, asked bool) (bool,
 		return false, err
 	case locked.UID != e.UID || locked.Link != e.Link: // The caller has chosen it by what it was before.
 		return false, nil
+	}
+	if err := o.CheckRemoval(e.FID); err != nil {
+		return false, err
 	}
 	o.Begin()
 	if err := o.Txn.PurgeTrashed(&locked, t.ops.IsOpen(e.FID)); err != nil {

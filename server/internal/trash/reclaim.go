@@ -36,12 +36,23 @@ type Shortage struct {
 	OnOST func(layout.OSTIndex) bool
 }
 
+// relievesMDT reports whether the purge of an entry eases the shortage on the MDT. What snapshots keep is charged to no user, but takes
+// its room.
+func (s *Shortage) relievesMDT(t *mdd.Txn, f fid.FID) bool {
+	return s.OnMDT && (s.ID != quota.ID{} || !t.Retention.HasRecordsOf(t.NS.Snapshots.List(), f))
+}
+
+// relievesOSTs is relievesMDT for the OSTs.
+func (s *Shortage) relievesOSTs(t *mdd.Txn, n *record.Inode) bool {
+	return s.OnOST != nil && (s.ID != quota.ID{} || !t.Retention.IsNeeded(t.NS.Snapshots.List(), n))
+}
+
 // gain estimates what purging inode n would free.
-func (s *Shortage) gain(n *record.Inode, l *layout.Layout) (u quota.Usage) {
-	if s.OnMDT {
+func (s *Shortage) gain(t *mdd.Txn, n *record.Inode, l *layout.Layout) (u quota.Usage) {
+	if s.relievesMDT(t, n.FID) {
 		u = mdd.UsageOf(n)
 	}
-	if s.OnOST == nil || l.Decode(n.Layout) != nil {
+	if !s.relievesOSTs(t, n) || l.Decode(n.Layout) != nil {
 		return u
 	}
 	var all, there int64
@@ -141,7 +152,7 @@ func (t *Trash) reclaimFrom(ctx context.Context, from []byte, s Shortage) (some 
 		if e.Link && s.ID == (quota.ID{}) && s.OnMDT {
 			gain.Inodes = 1
 		} else if !e.Link && !t.o.InUse(e.FID) && txn.Get(e.FID, &n) == nil {
-			gain = s.gain(&n, &l)
+			gain = s.gain(txn, &n, &l)
 		}
 		if min(gain.Bytes, s.Bytes) <= 0 && min(gain.Inodes, s.Inodes) <= 0 {
 			return true, nil
@@ -205,11 +216,17 @@ func (t *Trash) forgetClosed() {
 	}
 }
 
-// Reclaimable returns what Reclaim could free for an id, or for anybody with the zero ID.
+// FreedOnOSTs is that of mdd.Namespace.
+func (t *Trash) FreedOnOSTs() (bytes int64, whole bool) { return t.ns.FreedOnOSTs() }
+
+// Reclaimable returns what Reclaim could free for an id, or for anybody with the zero ID. For anybody, OSTBytes is room on the OSTs.
 func (t *Trash) Reclaimable(id quota.ID) mdd.TrashUsage {
 	sum, _ := t.ns.Trash.Sum(id)
 	if sum.Files == 0 {
 		return sum
+	}
+	if id == (quota.ID{}) {
+		sum.OSTBytes, _ = t.ns.FreedOnOSTs()
 	}
 	t.forgetClosed()
 	txn := t.ns.NewTxn()
@@ -220,7 +237,11 @@ func (t *Trash) Reclaimable(id quota.ID) mdd.TrashUsage {
 			continue
 		}
 		if e := n.Trashed(); chargedTo(&e, id) {
-			sum = sum.Minus(mdd.TrashUsageOf(&e))
+			open := mdd.TrashUsageOf(&e)
+			if id == (quota.ID{}) && txn.Retention.IsNeeded(t.ns.Snapshots.List(), &n) {
+				open.OSTBytes = 0
+			}
+			sum = sum.Minus(open)
 		}
 	}
 	return sum
