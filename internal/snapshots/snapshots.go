@@ -70,6 +70,8 @@ type Status struct {
 	FSName string `json:"fsname"`
 	// Snapshots are in the order in which they were made.
 	Snapshots []Info `json:"snapshots"`
+	// Gone are those that a restore has brought back, although they were destroyed after the backup. They cannot be read.
+	Gone []Info `json:"gone,omitempty"`
 	// Bytes is the space that all of them hold, and Freeing what destroyed ones still hold.
 	Bytes   int64 `json:"bytes"`
 	Freeing int64 `json:"freeing_bytes"`

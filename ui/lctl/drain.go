@@ -288,7 +288,7 @@ an OST that is deactivated are they purged: --dryrun names them first. Run it on
 			if listed := last.Users.Trash != ""; listed && !dry {
 				s.say("purged: %s", last.Users.Trash)
 			} else if listed {
-				s.say("note: %s still has %s. They would be moved; if that fails and the OST is deactivated, purged", o.target, last.Users.Trash)
+				s.say("note: %s still has %s. They would be moved; if that fails and the OST is deactivated, purged unless they can be read", o.target, last.Users.Trash)
 			}
 			if n := last.Users.Purged; n > 0 {
 				s.say("note: %d files of the trash could not be moved off %s, and were purged", n, o.target)

@@ -143,6 +143,9 @@ func (s *session) printSnapshotSummary(st *snapshots.Status) {
 	if st.Making != "" {
 		s.printf("being made: %s\n", printable(st.Making))
 	}
+	for _, gone := range st.Gone {
+		s.printf("gone: %s was destroyed after the backup from which the MDT was restored; lctl snapshot_destroy forgets it\n", printable(gone.Name))
+	}
 	if st.Freeing > 0 {
 		s.printf("being freed: %s\n", terminal.Bytes(st.Freeing, 0))
 	}

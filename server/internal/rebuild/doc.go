@@ -48,7 +48,8 @@
 // Invariant: all that must survive a restart is in the layouts, the MDT's heal queue and the journal. A drain or a rebalance
 // makes its orders anew.
 //
-// Invariant: a kept object joins a layout only by a complete placement, and none is destroyed while a scan could reattach it.
+// Invariant: a kept object joins a layout only by a complete placement, and none is destroyed while a scan could reattach it. Parity joins
+// only if the fences of its set prove that its seal has lasted (reattachparity.go).
 //
 // Lock order: orphanState.turn, a thread, then holds in order of OST index, as clients lock copies. Nobody waits for a change of a layout with the last two.
 // Healer.mu comes before progress.mu; the other mutexes are taken alone, except that link.commitMu is held across a request.

@@ -174,6 +174,9 @@ func (l *link) poll() error {
 	if err := l.decideOffer(state.Offer); err != nil {
 		return err
 	}
+	if err := l.dismissUnneeded(); err != nil { // The repairs below must not depend on that.
+		l.h.o.Log.Warn("looking for damage of objects that no file has", "ost", l.Name(), "err", err)
+	}
 	for request, more := (&wirepb.DamagedRequest{}), true; more; {
 		var page wirepb.DamagedReply
 		if err := l.do(&rpc.Request{Op: wire.OpDamaged, Body: request, Reply: &page}); err != nil {

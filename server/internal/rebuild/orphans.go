@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/osp"
@@ -155,7 +156,7 @@ func (s *orphanScan) list() (placed bool, err error) {
 			f := fid.FID{Seq: fid.Seq(object.OwnerSeq), OID: object.OwnerOid}
 			s.byFile[f] = append(s.byFile[f], orphan{
 				Stripe: layout.Stripe{OST: r.OST, Object: fid.ObjectID{Group: object.Group, ID: object.Id}},
-				index:  layout.StripeIndex(object.Stripe), blocks: listed.Blocks, placement: listed.Placement,
+				index:  layout.StripeIndex(object.Stripe), objectState: objectState{blocks: listed.Blocks}, placement: listed.Placement,
 			})
 			placed = placed || listed.Placement != nil
 		})
@@ -221,6 +222,9 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 				s.awaited.Store(&c.OST)
 				return nil // Another scan follows when the OST's state changes.
 			}
+			if o.deactivated {
+				r.givenUp = append(r.givenUp, c.OST)
+			}
 			continue
 		}
 		state, err := s.h.stat(file, c)
@@ -247,6 +251,9 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 	if len(taken) == 0 {
 		return nil
 	}
+	if err := s.h.checkNoSnapshotIsGone(file, &l, taken); err != nil {
+		return err
+	}
 	written := slices.ContainsFunc(taken, func(o orphan) bool { return o.writtenSince(file) })
 	return s.h.o.Files.Reattach(ctx, f, written, func(now *heal.File) error {
 		if !sameData(file, now) || now.Ctime != file.Ctime {
@@ -254,6 +261,9 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 		}
 		l.Gen = max(l.Gen+1, now.Layout.Gen)
 		for _, o := range taken {
+			if o.placement.GetParity() != nil {
+				continue
+			}
 			// A migration changes the ctime, and its objects do not have the history of the file.
 			now.Foreign = now.Foreign || o.placement != nil && o.placement.Ctime != file.Ctime.Go().UnixNano()
 			if _, c := l.FindCopy(o.Stripe); c != nil {
@@ -263,6 +273,26 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 		now.Layout = l
 		return nil
 	})
+}
+
+// checkNoSnapshotIsGone refuses parity while the MDT lists a snapshot of its component that was destroyed after the backup. That
+// snapshot may have had other bytes than the coded ones, which it would show. The MDT drops it as soon as it has told an OST its list.
+func (h *Healer) checkNoSnapshotIsGone(file *heal.File, l *layout.Layout, taken []orphan) error {
+	for _, o := range taken {
+		c, object := l.FindCopy(o.Stripe)
+		if o.placement.GetParity() == nil || c == nil {
+			continue
+		}
+		epochs, _, err := h.o.Files.Readers(file.FID, c.ID)
+		if err == nil && len(epochs) > 0 {
+			p := h.newHistoryPass(file, []layout.Copy{*object}, epochs)
+			_, err = p.ask(nil, 0, 0, &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_DESCRIBE, Epochs: p.epochs}, new(rpc.Request))
+		}
+		if err != nil {
+			return fmt.Errorf("its parity waits until the OSTs have the list of snapshots: %w", err)
+		}
+	}
+	return nil
 }
 
 // mayDoWithout reports whether orphans may replace the copies on an OST that is down: it was given up, or has not

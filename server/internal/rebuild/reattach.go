@@ -17,7 +17,6 @@ type orphan struct {
 	layout.Stripe
 	objectState
 	index     layout.StripeIndex
-	blocks    uint64
 	placement *wirepb.Placement // nil if it has none
 }
 
@@ -49,7 +48,11 @@ type reattachment struct {
 	states map[layout.Stripe]objectState
 	// orphans have complete placements.
 	orphans []orphan
+	// givenUp are the OSTs that are out of reach and deactivated.
+	givenUp []layout.OSTIndex
 }
+
+func (r reattachment) isGivenUp(ost layout.OSTIndex) bool { return slices.Contains(r.givenUp, ost) }
 
 func (r reattachment) present(c layout.Copy) bool {
 	state, known := r.states[c.Stripe]
@@ -100,6 +103,7 @@ func (r reattachment) fill(l *layout.Layout) (taken []orphan) {
 			}
 		}
 	}
+	taken = append(taken, r.attachParity(l)...)
 	l.Simplify()
 	l.Unsettled = l.HasCopies()
 	return taken

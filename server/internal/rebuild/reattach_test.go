@@ -54,7 +54,7 @@ func TestReattachPlan(t *testing.T) {
 			c.placement(placement)
 		}
 		file.Mtime.Sec, file.Ctime.Sec = c.fileTime, c.fileTime
-		r := reattachment{file, map[layout.Stripe]objectState{}, []orphan{{Stripe: object(2), objectState: c.states[2], placement: placement}}}
+		r := reattachment{file: file, states: map[layout.Stripe]objectState{}, orphans: []orphan{{Stripe: object(2), objectState: c.states[2], placement: placement}}}
 		for ost, state := range c.states {
 			r.states[object(ost)] = state
 		}

@@ -19,6 +19,7 @@ import (
 type objectState struct {
 	missing bool
 	size    uint64
+	blocks  uint64
 	// mtime is that of the last write or truncate, and only moves forward.
 	mtime attr.Time
 	fence uint32
@@ -36,7 +37,7 @@ func (h *Healer) stat(file *heal.File, c layout.Copy) (objectState, error) {
 		return objectState{}, err
 	}
 	mtime := attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}
-	return objectState{size: r.Size, mtime: mtime, fence: r.Fence, unfinished: r.Unfinished}, nil
+	return objectState{size: r.Size, blocks: r.Blocks, mtime: mtime, fence: r.Fence, unfinished: r.Unfinished}, nil
 }
 
 // statedCopy is a copy and the state of its object.

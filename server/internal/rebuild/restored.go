@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
@@ -79,6 +80,9 @@ func (w work) elect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := w.x.awaitParity(mtimes); err != nil {
+		return err
+	}
 	_, err = w.change(ctx, func(x situation, l *layout.Layout) error {
 		if !x.file.Restored {
 			return heal.ErrUnchanged
@@ -101,6 +105,25 @@ func (w work) elect(ctx context.Context) error {
 		return nil
 	})
 	return err
+}
+
+// awaitParity refuses an election while a component with a code lacks an object, and an OST is down that may have parity from after the
+// backup. Rebuilding the component's mirrors would void that parity. found has the objects that exist.
+func (x situation) awaitParity(found map[layout.Stripe]time.Time) error {
+	exists := func(o layout.Copy) bool {
+		_, ok := found[o.Stripe]
+		return ok
+	}
+	if !x.file.Layout.HasCode() || x.file.Layout.ReadableFrom(extent.EOF, exists) {
+		return nil
+	}
+	for index, o := range x.osts {
+		if !o.ready && !o.overdue && !(o.away && o.deactivated) {
+			return status.Errorf(status.NoOST, "the MDT was restored, and OST%04x may have parity that %v needs: "+
+				"start that OST, or run lctl deactivate -P if it is gone for good", uint32(index), x.file.FID)
+		}
+	}
+	return nil
 }
 
 // askCopies asks the OSTs that are ready about the file's copies, and returns the mtimes of the fit ones. It fills fences.

@@ -145,15 +145,17 @@ func (p *pass) holdWhole(ctx context.Context, m *member, fence uint32, fn func(h
 	return one.withRange(ctx, &heldRange{whole: true}, func(r *heldRange) error { return fn(r.holds[0]) })
 }
 
-// finishShard gives a filled target its length, mtime and owner, and the fence of its seal. Parity gets no placement, since a restored MDT
-// could not tell which data it fits.
+// finishShard gives a filled target its length, mtime, owner and placement, and the fence of its seal.
 func (p *pass) finishShard(ctx context.Context, c *layout.Component, m *member) error {
 	err := p.setLength(ctx, c, m)
-	if err != nil || c.IsParity(m.Index) {
+	if err != nil {
 		return err
 	}
 	placement := osp.PlacementOf(&p.file.Attr, &p.file.Layout, c, m.Copy)
 	placement.Complete = true
+	if c.IsParity(m.Index) {
+		placement.Parity = parityOf(c, c.SetOf(m.Index))
+	}
 	_, err = m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT, Placement: placement, Uid: p.file.UID, Gid: p.file.GID, Project: p.file.ProjID})
 	return err
 }

@@ -257,7 +257,10 @@ func (w work) prepareUnseal(ctx context.Context, file *heal.File, c *layout.Comp
 	p.fence = file.Layout.Gen
 	for _, m := range p.members {
 		if !c.IsParity(m.Index) {
-			if err := cmp.Or(p.setLength(ctx, c, m), p.forgetHistory(ctx, m)); err != nil { // Copies have equal mtimes.
+			if err := p.setLength(ctx, c, m); err != nil { // Copies have equal mtimes.
+				return nil, err
+			}
+			if err := p.forgetHistory(ctx, m); err != nil {
 				return nil, err
 			}
 		}

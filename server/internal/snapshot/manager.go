@@ -80,7 +80,7 @@ func New(ctx context.Context, o Options) (*Manager, error) {
 		o: o, life: ctx, catalog: o.MDT.Catalog(), ready: make(chan struct{}), sweeps: make(chan struct{}, 1), turn: semaphore.NewWeighted(1),
 	}
 	var err error
-	if m.osts, err = newOSTs(ctx, &m.o); err != nil {
+	if m.osts, err = newOSTs(ctx, &m.o, m.markGone); err != nil {
 		return nil, err
 	}
 	m.scheduler = newScheduler(m)
@@ -164,10 +164,15 @@ func (m *Manager) Obey(ctx context.Context, o snapshots.Order) (snapshots.Status
 		err = m.mayCreate(o.Name)
 	case o.Verb == snapshots.Create:
 		err = m.create(ctx, o.Name, "")
-	case o.Verb == snapshots.Destroy && o.Preview:
-		_, err = m.mayDestroy(o.Name)
 	case o.Verb == snapshots.Destroy:
-		err = m.destroy(ctx, o.Name)
+		if o.Preview {
+			_, err = m.mayDestroy(o.Name)
+		} else {
+			err = m.destroy(ctx, o.Name)
+		}
+		if errors.Is(err, status.NotExist) {
+			err = m.forgetGone(o.Name, o.Preview)
+		}
 	case o.Verb != snapshots.Peek:
 		err = status.Errorf(status.NotSupport, "snapshots have no order %.40q", o.Verb)
 	}
@@ -244,6 +249,10 @@ func (m *Manager) Status() (snapshots.Status, error) {
 	}
 	for _, s := range list.Shown() {
 		st.Snapshots = append(st.Snapshots, m.describe(s))
+	}
+	var err error
+	if st.Gone, err = m.describeGone(); err != nil {
+		return st, err
 	}
 	own, err := m.catalog.Book.Usage()
 	space, other := m.o.Device.Statfs()

@@ -53,6 +53,10 @@ type osts struct {
 	book    history.Book
 	wake    chan struct{}
 	running sync.WaitGroup
+	// restored says that the MDT has started from a backup, or before the decision about one.
+	restored bool
+	// markGone is told of a snapshot that an OST has dropped since that backup.
+	markGone func(fid.Epoch) error
 
 	mu    sync.Mutex
 	order order // guarded by mu
@@ -73,11 +77,12 @@ type ostState struct {
 	busy   bool
 }
 
-func newOSTs(life context.Context, o *Options) (*osts, error) {
+func newOSTs(life context.Context, o *Options, markGone func(fid.Epoch) error) (*osts, error) {
 	s := &osts{
-		life: life, o: o, book: o.MDT.Catalog().Book, wake: make(chan struct{}, 1),
+		life: life, o: o, book: o.MDT.Catalog().Book, wake: make(chan struct{}, 1), markGone: markGone,
 		order: order{serial: o.Starts << store.CountBits}, confirmed: map[layout.OSTIndex]fid.Epoch{}, states: map[*osp.OSP]*ostState{},
 	}
+	_, s.restored = o.OSTs.Restored()
 	s.reorder()
 	_, err := s.book.Each(keyConfirmed, func(_, value []byte) {
 		_ = json.Unmarshal(value, &s.confirmed) // The OSTs confirm their epochs again.
@@ -130,7 +135,7 @@ func (s *osts) highest() (highest fid.Epoch) {
 func (s *osts) request(o order, ost layout.OSTIndex) *wirepb.SnapshotRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	q := &wirepb.SnapshotRequest{Serial: o.serial, KeepOthers: o.keepOthers}
+	q := &wirepb.SnapshotRequest{Serial: o.serial, KeepOthers: o.keepOthers, Restored: s.restored}
 	room, unsure := unsureMax, map[*wirepb.SnapshotRequest_Cut][]history.UnsureObject{}
 	for _, snapshot := range o.list.All {
 		c := &wirepb.SnapshotRequest_Cut{Epoch: uint32(snapshot.Epoch)}
@@ -183,6 +188,13 @@ func (s *osts) send(ctx context.Context, o *osp.OSP, wait time.Duration, q *wire
 			return context.Cause(ctx)
 		}
 		return err
+	}
+	if q.Verb == wirepb.SnapshotRequest_FOLLOW { // A hold must not wait for a commit.
+		for _, epoch := range reply.Destroyed {
+			if err := s.markGone(fid.Epoch(epoch)); err != nil {
+				return err
+			}
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,0 +1,79 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/heal"
+	"github.com/strakefs/strake/server/osp"
+)
+
+// dismissUnneeded takes those objects with damaged history off the OST's list that no file has, and that none can take back.
+func (l *link) dismissUnneeded() error {
+	for request := (&wirepb.HealRequest{Verb: wirepb.HealRequest_DISMISS}); ; {
+		reply, _, err := l.heal(request)
+		if errors.Is(err, status.Invalid) || errors.Is(err, status.NotSupport) { // The OST is of 0.3.0 or before.
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if request.Dismissed, err = l.h.unneededAmong(l.Index(), reply.DamagedHistory); len(request.Dismissed) == 0 {
+			return err
+		}
+	}
+}
+
+func (h *Healer) unneededAmong(ost layout.OSTIndex, objects []*wirepb.Object) ([]*wirepb.Object, error) {
+	stripeOf := func(o *wirepb.Object) layout.Stripe {
+		return layout.Stripe{OST: ost, Object: fid.ObjectID{Group: o.Group, ID: o.Id}}
+	}
+	kept := h.o.OSTs.KeptRanges()
+	objects = slices.DeleteFunc(objects, func(o *wirepb.Object) bool {
+		isKept := slices.ContainsFunc(kept, func(r osp.Kept) bool { return contains(r, stripeOf(o)) })
+		return isKept || h.mayHave(fid.FID{Seq: fid.Seq(o.OwnerSeq), OID: o.OwnerOid}, stripeOf(o))
+	})
+	if len(objects) == 0 {
+		return nil, nil
+	}
+	// Another file than the one that an object names may have it, as after a migration.
+	var mu sync.Mutex
+	unneeded := map[layout.Stripe]*wirepb.Object{}
+	for _, o := range objects {
+		unneeded[stripeOf(o)] = o
+	}
+	ctx, stopWatching := context.WithCancel(h.ctx)
+	defer stopWatching()
+	err := h.o.Files.WatchOSTs(ctx, []layout.OSTIndex{ost}, func(_ fid.FID, _, now *layout.Layout) {
+		if now == nil {
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for c := range now.Objects {
+			delete(unneeded, c.Stripe)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	return slices.Collect(maps.Values(unneeded)), nil
+}
+
+// mayHave reports whether a file has an object, or cannot be read.
+func (h *Healer) mayHave(f fid.FID, object layout.Stripe) bool {
+	file, err := h.o.Files.File(f)
+	if err != nil {
+		return !errors.Is(err, heal.ErrGone)
+	}
+	return slices.ContainsFunc(slices.Collect(file.Layout.Objects), func(c layout.Copy) bool { return c.Stripe == object })
+}
