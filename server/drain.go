@@ -1,12 +1,10 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -190,87 +188,19 @@ func (d *drain) note(title string) {
 // userScan is allUsers or indexedUsers.
 type userScan func(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error
 
-// outsideTrash is scan without the trash. The mover moves that too; what it leaves cannot be reached through a mount, and goes with the OST.
+// outsideTrash is scan without the trash. The mover moves that too; what it leaves cannot be reached through a mount, and is for clearLeftovers.
 func (scan userScan) outsideTrash(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error {
 	return scan(ctx, after, func(u mdt.User) bool { return u.Trashed || u.Kept || fn(u) })
 }
 
-// purgeTrash moves what the trash has on the OST, and refuses an OST that something needs afterwards. Only from an
-// OST that is deactivated does it purge what cannot be moved, and names that.
-func (d *drain) purgeTrash(ctx context.Context, report func(admin.Progress)) error {
-	var purged int64
-	for moved := false; ; moved = true {
-		var trashed, kept []fid.FID
-		var other fid.FID
-		err := d.allUsers(ctx, fid.FID{}, func(u mdt.User) bool {
-			trashed = append(trashed, u.FID)
-			if u.Kept {
-				kept = append(kept, u.FID)
-			} else if !u.Trashed {
-				other = u.FID
-			}
-			return other.IsZero()
-		})
-		if err != nil || len(trashed) == 0 {
-			return err
-		}
-		if !other.IsZero() {
-			return status.Errorf(status.NotEmpty, "%s is used by %v, which may be removed and still open: run lctl drain %[1]s first", d.name, other)
-		}
-		if !moved {
-			if _, err := d.healer.Drain(ctx, d.index, d.name); err != nil {
-				return err
-			}
-			continue
-		}
-		if o := d.objects.OST(d.index); o != nil && !o.Deactivated() {
-			return status.Errorf(status.NotEmpty, "%s is needed by %s, which cannot be moved: start the OST, make room elsewhere, "+
-				"or run lctl deactivate -P %[1]s to have them purged", d.name, d.trashText(trashed))
-		}
-		names := d.trashText(trashed)
-		if err := d.mdt.Trash().Purge(ctx, trashed); err != nil {
-			return err
-		}
-		for _, f := range kept {
-			if err := d.mdt.Snapshots().EndKeeper(ctx, f); err != nil {
-				return err
-			}
-		}
-		purged += int64(len(trashed))
-		report(admin.Progress{Users: admin.Users{Trash: names, Purged: purged}})
-		d.note(fmt.Sprintf("was needed by %d entries of the trash, which are purged", len(trashed)))
-	}
-}
-
-// trashText counts entries of the trash, and names the first hundred.
-func (d *drain) trashText(trashed []fid.FID) string {
-	const named = 100
-	var names []string
-	for _, f := range trashed[:min(len(trashed), named)] {
-		path, _ := d.mdt.Trash().PathOf(f)
-		if path == "" && d.mdt.Snapshots().IsNeeded(f) {
-			path = f.String() + " of snapshots"
-		}
-		names = append(names, cmp.Or(quoteIfOdd(path), f.String()))
-	}
-	if len(trashed) > named {
-		names = append(names, "and others")
-	}
-	return fmt.Sprintf("%d entries of the trash (%s)", len(trashed), strings.Join(names, ", "))
-}
-
-// preview is removable, and also tells what the trash has on the OST.
+// preview is removable, and also tells what the trash and the snapshots have on the OST.
 func (d *drain) preview(ctx context.Context, report func(admin.Progress)) error {
 	if err := d.removable(ctx, report); err != nil {
 		return err
 	}
-	var trashed []fid.FID
-	err := d.allUsers(ctx, fid.FID{}, func(u mdt.User) bool {
-		trashed = append(trashed, u.FID)
-		return true
-	})
-	if len(trashed) > 0 {
-		report(admin.Progress{Users: admin.Users{Trash: d.trashText(trashed)}})
+	left, err := d.leftovers(ctx)
+	if len(left) > 0 {
+		report(admin.Progress{Users: admin.Users{Trash: d.describe(left)}})
 	}
 	return err
 }
@@ -368,7 +298,7 @@ func (d *drain) remove(ctx context.Context, report func(admin.Progress)) error {
 	if err := d.setOpen(ctx, false); err != nil {
 		return err
 	}
-	if err := d.purgeTrash(ctx, report); err != nil {
+	if err := d.clearLeftovers(ctx, report); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, partingTime)

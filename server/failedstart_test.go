@@ -151,7 +151,7 @@ func TestReplicaReturnsAfterItsCertificateHasExpired(t *testing.T) {
 func TestContestedOSTDoesNotDelayItsSiblings(t *testing.T) {
 	t.Parallel()
 	address := freePort(t)
-	start(t, options(config.Config{HostMGS: true, Listen: address, Targets: targets(t.TempDir(), config.MDT)}))
+	mds, _ := start(t, options(config.Config{HostMGS: true, Listen: address, Targets: targets(t.TempDir(), config.MDT)}))
 	oss := func(dirs ...config.Target) server.Options {
 		return options(config.Config{MGS: []string{address}, Listen: freePort(t), Targets: dirs})
 	}
@@ -166,6 +166,10 @@ func TestContestedOSTDoesNotDelayItsSiblings(t *testing.T) {
 	n, _ := start(t, server.AsAnotherProcess(oss(clone, sibling)))
 	if served := n.DataDirs(); len(served) != 1 || served[firstOST] != "" {
 		t.Fatalf("the server has %v", served)
+	}
+	// The original has run since it was copied, so the clone may follow it only if the OST is given up.
+	if err := mds.SetPermanent(t.Context(), "{osc,osp}."+firstOST+"-osc*.active", "0"); err != nil {
+		t.Fatal(err)
 	}
 	stop() // A start that had waited for the clone would have given it up by now.
 	for end := time.Now().Add(20 * time.Second); n.DataDirs()[firstOST] != clone.Dir; time.Sleep(50 * time.Millisecond) {

@@ -138,7 +138,7 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 	m.mgs, err = mgs.Open(ctx, mgs.Options{FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Log: n.log, Guard: n.nodemaps.guard,
 		Revoked: m.authority.Revoked, Damaged: m.foundDamage, Replicas: n.group().Addresses,
 		Authorities: keys.Authorities, Permits: keys.Permits,
-		Lineage: m.lineage(), Reachable: m.reachable, CheckUnproven: m.checkUnproven, Verdict: n.o.Verdict})
+		Lineage: m.lineage(), Reachable: m.reachable, CheckUnproven: m.checkUnproven, CheckMove: m.checkMove, Verdict: n.o.Verdict})
 	if err != nil {
 		return err
 	}

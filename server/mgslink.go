@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/mgs"
+	"github.com/strakefs/strake/server/ost"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 )
@@ -101,6 +102,7 @@ func (k *mgsLink) registerWithin(ctx context.Context, kind uint32, dev *boltdev.
 	}
 	if kind == mgc.KindOST {
 		q.FailureDomain = []byte(n.osts.domain)
+		q.History = ost.StoredHistory(dev)
 	}
 	r, err := k.mgc.Register(limited, q)
 	for first := true; status.Of(err) == status.Busy && time.Since(began) < patience; first = false {

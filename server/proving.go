@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -67,6 +68,18 @@ func (m *mds) checkUnproven(ost uint32) error {
 		return status.Errorf(status.Busy, "the MDT is starting")
 	}
 	return m.objects.CheckUnproven(layout.OSTIndex(ost))
+}
+
+// checkMove is mgs.Options.CheckMove.
+func (m *mds) checkMove(ost uint32, history []*wirepb.Position) error {
+	if m.n.mds.Load() != m {
+		return errors.New("the MDT is starting")
+	}
+	if m.objects.IsSuperseded(layout.OSTIndex(ost), history) {
+		return errors.New("this data directory is an outdated copy. Start the OST on the current one. " +
+			"If that is lost, run lctl deactivate -P for the OST, start this one, and run lctl activate -P")
+	}
+	return nil
 }
 
 // reachable is mgs.Options.Reachable.

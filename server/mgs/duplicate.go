@@ -31,13 +31,25 @@ func (m *MGS) checkOnlyLocked(s *session, q *wirepb.RegisterRequest, r *record) 
 	}
 	if !m.stillServedLocked(s, q, r) {
 		r.rival = rival{}
-		return nil
+		return m.checkMoveLocked(q, r)
 	}
 	if !bytes.Equal(r.rival.server, q.Server) {
 		r.rival = rival{server: bytes.Clone(q.Server), first: time.Now()}
 	}
 	r.rival.last = time.Now()
 	return status.Errorf(status.Busy, "%s is served already by %s: stop that one first, and never run a copy of its data folder", r.pb.Name, r.pb.Server)
+}
+
+// checkMoveLocked refuses an outdated copy of an OST's directory in a new place. The current one may only be slow or away, and would
+// count as outdated itself once the copy has served.
+func (m *MGS) checkMoveLocked(q *wirepb.RegisterRequest, r *record) error {
+	if m.o.CheckMove == nil || q.Kind != KindOST || len(q.History) == 0 || !moved(r.pb.Addresses, q.Addresses) {
+		return nil
+	}
+	if err := m.o.CheckMove(r.pb.Index, q.History); err != nil {
+		return status.Errorf(status.Busy, "%s has last been served by %s: %v", r.pb.Name, r.pb.Server, err)
+	}
+	return nil
 }
 
 // stillServedLocked reports whether the process that has last registered a target may be running.

@@ -57,6 +57,8 @@ type Options struct {
 	// version cannot prove that it is current. Both may be nil, and must not wait.
 	Reachable     func(ost uint32) bool
 	CheckUnproven func(ost uint32) error
+	// CheckMove may refuse a known OST that comes at other addresses, by RegisterRequest.history. It may be nil, and must not wait.
+	CheckMove func(ost uint32, history []*wirepb.Position) error
 	// Verdict gives the health of the file system as any node may know it. It may wait until ctx ends, and may be nil.
 	Verdict func(ctx context.Context) ([]byte, error)
 }

@@ -156,6 +156,15 @@ func (s *Set) CheckUnproven(ost layout.OSTIndex) error {
 	return status.Errorf(status.Refused, "%s was put back to a state from before its upgrade: upgrade strake on its OSS again", TargetName(s.o.FSName, ost))
 }
 
+// IsSuperseded reports whether a directory with a history is an outdated copy of an OST whose current directory has not been given up.
+func (s *Set) IsSuperseded(ost layout.OSTIndex, history []*wirepb.Position) bool {
+	if o := s.find(ost); s.positions == nil || o != nil && o.Deactivated() {
+		return false
+	}
+	_, at := s.positions.committed(ost)
+	return !incarnation.HistoryFromWire(history).Contains(at)
+}
+
 // giveWay stops this MDT, which the OST has refused, and returns why.
 func (o *OSP) giveWay(verdict wirepb.ConnectReply_Verdict) error {
 	s := o.set
