@@ -38,9 +38,9 @@ func start(ctx context.Context, deps Deps, cfg config.Config, src *source) error
 	status, err := supervisor.Run(supervisor.Options{
 		Note: first.encode(), Environ: workerEnviron(deps.Environ), Stdin: deps.Stdin, Stdout: deps.Stdout, Stderr: deps.Stderr, Log: log, Notify: r.notify,
 		Watcher: newChildWatcher(log),
-		Up: func(mounts []mounttab.Entry, restart func(context.Context, string) (supervisor.Restarted, error)) {
+		Up: func(mounts []mounttab.Entry, devices func() []string, restart func(context.Context, string) (supervisor.Restarted, error)) {
 			if unreachable == nil {
-				go serveRestarts(restarts, mounts, restart)
+				go serveRestarts(restarts, devices, restart)
 			} else {
 				log.Warn("strake client restart cannot reach this process", "error", unreachable)
 			}
@@ -67,12 +67,8 @@ func workerEnviron(environ []string) []string {
 	return append(slices.Clip(environ), watchdogPIDEnv+"=")
 }
 
-func serveRestarts(socket *param.Restarts, mounts []mounttab.Entry, restart func(context.Context, string) (supervisor.Restarted, error)) {
-	var devices []string
-	for _, m := range mounts {
-		devices = append(devices, m.Device)
-	}
-	socket.Serve(devices, func(ctx context.Context, binary string) (param.Restarted, error) {
+func serveRestarts(socket *param.Restarts, devices func() []string, restart func(context.Context, string) (supervisor.Restarted, error)) {
+	socket.ServeWhileMounted(devices, func(ctx context.Context, binary string) (param.Restarted, error) {
 		done, err := restart(ctx, binary)
 		return param.Restarted(done), err
 	})

@@ -67,12 +67,17 @@ func ListenForRestarts() (*Restarts, error) {
 
 // Serve returns after Close. restart gets an absolute path or "", and a context for the wait until it begins.
 func (r *Restarts) Serve(devices []string, restart func(ctx context.Context, binary string) (Restarted, error)) {
+	r.ServeWhileMounted(func() []string { return devices }, restart)
+}
+
+// ServeWhileMounted is Serve for mounts that may end one by one.
+func (r *Restarts) ServeWhileMounted(devices func() []string, restart func(ctx context.Context, binary string) (Restarted, error)) {
 	for {
 		c, err := r.l.AcceptUnix()
 		if err != nil {
 			return
 		}
-		go serveRestart(c, Supervisor{PID: os.Getpid(), Devices: devices}, restart)
+		go serveRestart(c, Supervisor{PID: os.Getpid(), Devices: devices()}, restart)
 	}
 }
 

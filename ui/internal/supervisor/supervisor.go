@@ -43,8 +43,9 @@ type Options struct {
 	Notify func(text string)
 	// Watcher is told of each mount of the first worker, which waits for it.
 	Watcher mountwatch.Watcher
-	// Up is called when the first worker has mounted. restart may be called from any goroutine afterwards.
-	Up func(mounts []mounttab.Entry, restart func(ctx context.Context, binary string) (Restarted, error))
+	// Up is called when the first worker has mounted. devices, which lists those of the mounts that still exist, and
+	// restart may be called from any goroutine afterwards.
+	Up func(mounts []mounttab.Entry, devices func() []string, restart func(ctx context.Context, binary string) (Restarted, error))
 }
 
 type supervisor struct {
@@ -80,7 +81,7 @@ func Run(o Options) (status int, err error) {
 	if m := s.await(s.current, nil, kindUp); m != nil {
 		s.mounts, s.descriptors = m.Mounts, m.descriptors
 		s.recordUp(m)
-		s.o.Up(s.mounts, s.ask)
+		s.o.Up(s.mounts, func() []string { return liveDevices(m.Mounts, m.descriptors) }, s.ask)
 	}
 	for {
 		s.serve()
