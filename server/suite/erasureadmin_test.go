@@ -82,8 +82,8 @@ func TestOSTsOfACodedFileArePutBack(t *testing.T) {
 	c.repairStopped(t)
 }
 
-// TestOldShardsReturnWithAnOST: the OST is put back, and lists a file as damaged for a shard that the file no longer has.
-// The step that health names ends the warning, and the snapshot stays.
+// TestOldShardsReturnWithAnOST: the OST is put back, and reports a shard that its file has given up. The MDT dismisses that report,
+// and the snapshot stays.
 func TestOldShardsReturnWithAnOST(t *testing.T) {
 	c := newCodedCluster(t, clusterOptions{servers: 3})
 	name := c.directory("d", codedTemplate(twoPlusOne)) + "/f"
@@ -104,7 +104,8 @@ func TestOldShardsReturnWithAnOST(t *testing.T) {
 	putBack(t, earlier, oss.data[0])
 	oss.again(t)
 	oss.said(t, "lacks its bytes of a snapshot", 1)
-	c.awaitHealthText(t, "mds", "an object that it no longer uses: strake check --repair")
+	c.await("the dismissal of the damage", func() bool { return c.number(t, oss.name, "osd-strake.*.damaged_files") == 0 })
+	c.awaitHealthText(t, "mds", "Run strake check --repair for the objects")
 
 	if out, _ := output("", c.toolBinary(t), "check", "--mount", c.mnt, "--repair"); !strings.Contains(out, "orphan-object") {
 		t.Fatalf("the check finds no old shard: %s", out)

@@ -88,25 +88,14 @@ func TestPackageImageRunsEachRole(t *testing.T) {
 }
 
 // TestPackageUnderSystemd boots Debian with its own kernel, twice: units, watchdog, fstab at boot and at shutdown, automount, autofs.
-// The checks that systemd.sh makes through unless_remounted are expected to fail, and no others.
-func TestPackageUnderSystemd(t *testing.T) {
-	console := bootTwice(t, "systemd.sh")
-	if t.Failed() {
-		return
-	}
-	if !strings.Contains(console, "KNOWN: ") {
-		t.Fatal("the expected failure is gone: remove unless_remounted from systemd.sh, and this check")
-	}
-	t.Skip("known failure: a client opens its mount point after umount, and a wildcard map of autofs mounts it again")
-}
+func TestPackageUnderSystemd(t *testing.T) { bootTwice(t, "systemd.sh") }
 
 // TestPackageUnitsUnderSystemd: the system call filter, the order of jobs, the end of restarts, the budgets under MemoryMax=, and
 // the mount point of a stopped service.
 func TestPackageUnitsUnderSystemd(t *testing.T) { bootTwice(t, "units.sh") }
 
-// bootTwice runs a script of testdata/host at two boots of a Debian that has the package in /strake.deb. It returns what both wrote
-// to the console.
-func bootTwice(t *testing.T, script string) (console string) {
+// bootTwice runs a script of testdata/host at two boots of a Debian that has the package in /strake.deb.
+func bootTwice(t *testing.T, script string) {
 	t.Helper()
 	if need(t, "qemu-system-x86_64", "mkfs.ext4"); runtime.GOARCH != "amd64" {
 		t.Skip("the machine is one of amd64")
@@ -131,10 +120,8 @@ func bootTwice(t *testing.T, script string) (console string) {
 		machine.Dir = root
 		out, err := machine.CombinedOutput()
 		t.Log(string(out))
-		console += string(out)
 		if err != nil || !strings.Contains(string(out), want) {
 			t.Errorf("no %q: %v", want, err)
 		}
 	}
-	return console
 }

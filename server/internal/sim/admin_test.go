@@ -112,13 +112,6 @@ func (r *run) backUp() func() {
 	}
 }
 
-func (r *run) migrateWhileAllServe() func() {
-	if r.anyOSTOut() {
-		return nil
-	}
-	return r.migrate()
-}
-
 func (r *run) migrate() func() {
 	at, i := r.anyPath(r.writable)
 	s := r.drawStriping()
@@ -127,10 +120,6 @@ func (r *run) migrate() func() {
 	}
 	return func() {
 		m := r.anyMount()
-		if r.anyOSTOut() {
-			r.enter(migratingWithoutOST)
-			defer r.leave(migratingWithoutOST)
-		}
 		defer r.bounded("migrate")()
 		r.note("%v: lfs migrate %v %s", m, s, at)
 		if r.commandSucceeded("migrate", m.migrate(at, s.template())) {

@@ -6,10 +6,13 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/server/check"
 	"github.com/strakefs/strake/server/internal/sim/model"
@@ -41,9 +44,6 @@ func (r *run) checkFile(m *mount, at string, i *model.Inode) bool {
 	data, err := m.readFile(background, at)
 	if err != nil {
 		r.enterPlace(at)
-		if r.hasCode[i.ID] {
-			r.enter(ofCodedFile)
-		}
 		r.fail(unreadable, "%v: %s (%s) survives %d failures, and has met %v: %v", m, at, i.ID, i.Survives, r.model.Failures(), err)
 	}
 	r.checkBytes(m, at, i, data)
@@ -112,8 +112,7 @@ func (r *run) checkAttributes(m *mount, at string, i *model.Inode, links int) {
 	r.succeed("stat of "+at, err)
 	mode := a.Mode & attr.PermMask
 	if strings.HasPrefix(at, snapshotsDir) && mode&model.SetID != 0 {
-		r.failUnlessKnown(setIDInSnapshot, "%s has the mode %o", at, mode)
-		mode &^= model.SetID
+		r.checkDoesNotRun(m, at)
 	}
 	same := mode == i.Mode && a.UID == i.Owner && a.IsDir() == i.Directory
 	if isFile(i) {
@@ -123,6 +122,13 @@ func (r *run) checkAttributes(m *mount, at string, i *model.Inode, links int) {
 		r.enterPlace(at)
 		r.fail(wrongAttributes, "%v: %s has mode %o, owner %d, %d links and %d bytes; want %o, %d, %d and %d",
 			m, at, mode, a.UID, a.Nlink, a.Size, i.Mode, i.Owner, links, i.Content.Size())
+	}
+}
+
+func (r *run) checkDoesNotRun(m *mount, at string) {
+	_, err := m.open(background, users()[0], at, posix.OExec)
+	if status.Errno(err) != syscall.EACCES {
+		r.fail(setIDInSnapshot, "executing %s gives %v", at, err)
 	}
 }
 
@@ -143,7 +149,7 @@ func (r *run) checkTrash() map[string]virtual.TrashEntry {
 			continue
 		}
 		if !i.MayHaveLeftTrash() {
-			r.failUnlessKnown(trashPurged, "%s has left the trash, although that gives nobody room", i.ID)
+			r.fail(trashPurged, "%s has left the trash, although that gives nobody room", i.ID)
 		}
 		r.model.TakeFromTrash(i, "")
 	}

@@ -140,6 +140,18 @@ func (m *mount) setattr(uid uint32, at string, valid attr.Valid, to attr.Attr) e
 	return m.files.Setattr(background, as(uid), a.FID, &client.Setting{Valid: valid, Attr: to}, &a)
 }
 
+// truncate is truncate(2). With byOpen, which is for the size 0, it is an open with O_TRUNC.
+func (m *mount) truncate(uid uint32, at string, size int, byOpen bool) error {
+	if !byOpen {
+		return m.setattr(uid, at, attr.ValidSize, attr.Attr{Size: uint64(size)})
+	}
+	f, err := m.open(background, uid, at, syscall.O_WRONLY|syscall.O_TRUNC)
+	if err != nil {
+		return err
+	}
+	return f.close()
+}
+
 func (m *mount) chmod(uid uint32, at string, mode uint32) error {
 	return m.setattr(uid, at, attr.ValidMode, attr.Attr{Mode: mode})
 }

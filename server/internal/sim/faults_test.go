@@ -93,7 +93,6 @@ func (r *run) loseDisk() func() {
 
 func (r *run) destroyOST(h *host) {
 	r.note("FAULT: the disk of %s on %s is lost", h.ost, h.name)
-	r.enter(afterLostDisk)
 	r.trouble[h] |= diskLost
 	r.model.Fail(h.name, model.Destructive)
 	r.stop(killed, h.oss)
@@ -116,9 +115,12 @@ func (r *run) loseReplica() func() {
 
 // fill has others use all but a little of a target's room.
 func (r *run) fill(s *service, target string) {
+	r.fillBut(s, target, oneOf[int64](r, 0, 0, stripeBytes, 4*maxFileBytes))
+}
+
+func (r *run) fillBut(s *service, target string, leeway int64) {
 	view, err := r.mds().targets()
 	r.succeed("lfs df", err)
-	leeway := oneOf[int64](r, 0, 0, stripeBytes, 4*maxFileBytes)
 	r.note("FAULT: the disk of %s is filled, but for %d bytes", s.name, leeway)
 	report := view[slices.IndexFunc(view, func(t health.TargetReport) bool { return t.Name == target })]
 	s.running.disk.Unfill()
@@ -201,18 +203,20 @@ func (r *run) rollBack() func() {
 	if h == nil || r.anyOSTOut() || !r.mayFailAgain() {
 		return nil
 	}
-	return func() {
-		r.syncMounts()
-		time.Sleep(quietTime) // The manual names a rollback of the last seconds as one that may go unnoticed.
-		r.note("FAULT: the disk of %s is rolled back", h.ost)
-		r.enter(afterRollback)
-		r.trouble[h] |= rolledBack
-		r.model.Fail(h.name, model.Destructive)
-		r.stop(killed, h.oss)
-		h.oss.stored = image
-		delete(r.copies, h)
-		r.start(h.oss)
-	}
+	return func() { r.rollBackTo(h, image) }
+}
+
+func (r *run) rollBackTo(h *host, image simdisk.Image) {
+	r.syncMounts()
+	time.Sleep(quietTime) // The manual names a rollback of the last seconds as one that may go unnoticed.
+	r.note("FAULT: the disk of %s is rolled back", h.ost)
+	r.enter(afterRollback)
+	r.trouble[h] |= rolledBack
+	r.model.Fail(h.name, model.Destructive)
+	r.stop(killed, h.oss)
+	h.oss.stored = image
+	delete(r.copies, h)
+	r.start(h.oss)
 }
 
 // startClone runs an old copy of an OST's disk on another host, while the MDT's leader dies and the original is slow to report.
@@ -221,33 +225,36 @@ func (r *run) startClone() func() {
 	if original == nil || !r.untroubled() {
 		return nil
 	}
-	return func() {
-		r.syncMounts()
-		time.Sleep(quietTime)
-		clone := r.newHost()
-		clone.oss.stored = image
-		r.note("FAULT: a clone of %s starts on %s", original.ost, clone.name)
-		r.enter(withClone)
-		r.model.Fail(original.name, model.Interrupted)
-		stopClone := r.startUnwatched(clone.oss)
-		time.Sleep(time.Second)
+	return func() { r.runClone(original, image, r.upTo(3*quietTime)) }
+}
 
-		leader := r.leader()
-		r.note("FAULT: kill of %s, while %s is cut off", leader.mds.name, original.name)
-		r.stop(killed, leader.mds)
-		r.isolate(original.address)
-		reconnect := time.AfterFunc(r.upTo(6*time.Second), func() { r.network.Heal(original.address) })
-		defer reconnect.Stop()
-		r.start(leader.mds)
-		time.Sleep(quietTime)
-		view, err := r.mds().targets()
-		r.succeed("lctl dl", err)
-		if slices.ContainsFunc(view, func(t health.TargetReport) bool { return t.Address == clone.oss.config.Listen }) {
-			r.fail(cloneServes, "the MGS has %s at %s", original.ost, clone.name)
-		}
-		stopClone()
-		r.recover()
+// runClone has the original report after a delay.
+func (r *run) runClone(original *host, image simdisk.Image, delay time.Duration) {
+	r.syncMounts()
+	time.Sleep(quietTime)
+	r.model.Fail(original.name, model.Interrupted)
+	r.stop(inOrder, original.oss) // The next start makes the copy outdated, also if nothing was written since.
+	r.start(original.oss)
+	r.awaitTargets()
+	leader := r.leader()
+	r.note("FAULT: kill of %s, while %s is cut off for %v", leader.mds.name, original.name, delay)
+	r.stop(killed, leader.mds)
+	r.isolate(original.address)
+	reconnect := time.AfterFunc(delay, func() { r.network.Heal(original.address) })
+	defer reconnect.Stop()
+	clone := r.newHost()
+	clone.oss.stored = image
+	r.note("FAULT: a clone of %s starts on %s", original.ost, clone.name)
+	stopClone := r.startUnwatched(clone.oss)
+	r.start(leader.mds)
+	time.Sleep(delay + quietTime)
+	view, err := r.mds().targets()
+	r.succeed("lctl dl", err)
+	if slices.ContainsFunc(view, func(t health.TargetReport) bool { return t.Address == clone.oss.config.Listen }) {
+		r.fail(cloneServes, "the MGS has %s at %s", original.ost, clone.name)
 	}
+	stopClone()
+	r.recover()
 }
 
 // startUnwatched starts a server in the background, which may be refused.

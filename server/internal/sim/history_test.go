@@ -50,6 +50,7 @@ const (
 	crash           violation = "a crash"
 	// clockStopped is a mutex of package sync that is held while time has to pass. It has to be one of package longlock.
 	clockStopped violation = "the virtual clock has stopped"
+	unexpected   violation = "a scenario has gone another way"
 	setUpFailed  violation = "the simulation has failed"
 )
 
@@ -108,17 +109,11 @@ func (h *history) note(format string, args ...any) {
 	fmt.Printf("%s%3d %9.3fs  %s\n", historyPrefix, h.steps, h.elapsed().Seconds(), fmt.Sprintf(format, args...))
 }
 
-// enter notes a circumstance, until leave or leaveAll.
+// enter notes a circumstance, until leaveAll.
 func (h *history) enter(c circumstance) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.circumstances[c] = true
-}
-
-func (h *history) leave(c circumstance) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	delete(h.circumstances, c)
 }
 
 func (h *history) leaveAll() {

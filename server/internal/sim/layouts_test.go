@@ -17,8 +17,10 @@ const (
 // striping is a layout as a user asks for it.
 type striping struct {
 	// onMDT keeps the first stripeBytes there.
-	onMDT   bool
-	stripes int
+	onMDT bool
+	// mirroredHead keeps them in a component of one stripe, with mirrors in place of the code.
+	mirroredHead bool
+	stripes      int
 	// A striping has either copies or a code. One with neither is the file system's default.
 	copies int
 	code   layout.Code
@@ -50,6 +52,9 @@ func (s striping) String() string {
 	if s.onMDT {
 		return "-L mdt, " + text
 	}
+	if s.mirroredHead {
+		return "-c 1, " + text
+	}
 	return text
 }
 
@@ -64,10 +69,16 @@ func (s striping) template() *layout.Layout {
 	} else {
 		onOSTs.SetCode(s.code)
 	}
-	if s.onMDT {
+	head := layout.Component{Pattern: layout.OnMDT, StripeOffset: layout.OffsetAny}
+	if s.mirroredHead {
+		head = layout.Plain(1, stripeBytes).Components[0]
+		head.Mirrors = layout.NewMirrors(s.survives() + 1)
+	}
+	if s.onMDT || s.mirroredHead {
 		l.Components[0].ID = 2
 		l.Components[0].Extent.Start = stripeBytes
-		head := layout.Component{ID: 1, Extent: extent.Extent{End: stripeBytes}, Pattern: layout.OnMDT, StripeOffset: layout.OffsetAny}
+		head.ID = 1
+		head.Extent = extent.Extent{End: stripeBytes}
 		l.Components = slices.Insert(l.Components, 0, head)
 	}
 	return &l
@@ -92,5 +103,6 @@ func (r *run) drawStriping() striping {
 		return s.survives() < r.shape.LeastSurvives || int(s.code.Data)+int(s.code.Parity) > r.shape.Hosts
 	})...)
 	s.onMDT = r.chance(30)
+	s.mirroredHead = s.hasCode() && !s.onMDT && r.chance(40)
 	return s
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/health"
@@ -195,34 +196,43 @@ func (r *run) restore() func() {
 		return nil
 	}
 	return func() {
-		r.syncMounts()
-		r.note("FAULT: the MDT is lost, and is restored from its backup")
-		r.enter(afterRestore)
-		if r.damagedSinceBackup {
-			r.enter(repairedSinceBackup)
-		}
-		for _, h := range r.mdsHosts() {
-			r.stop(killed, h.mds)
-			h.mds = nil
-		}
-		r.model.Restore()
-		clear(r.copies) // The backup has not seen where their OSTs have come since.
-		late := slices.Clone(r.hosts)
-		r.random.Shuffle(len(late), func(i, k int) { late[i], late[k] = late[k], late[i] })
+		hosts := slices.Clone(r.hosts)
+		r.random.Shuffle(len(hosts), func(i, k int) { hosts[i], hosts[k] = hosts[k], hosts[i] })
+		var lost []*host
 		if r.chance(40) {
-			r.destroyOST(late[len(late)-1])
+			lost = hosts[len(hosts)-1:]
 		}
-		for _, h := range late[:oneOf(r, 0, 1, 2)] {
-			r.note("FAULT: %s is stopped", h.ost)
-			r.stop(inOrder, h.oss)
-		}
-		first := r.hosts[0]
-		r.addMDS(first)
-		first.mds.stored = r.restoredDisk()
-		r.start(first.mds)
+		r.restoreWithout(lost, hosts[:oneOf(r, 0, 1, 2)])
 		r.readSnapshotsEarly()
 		r.recover()
 	}
+}
+
+// restoreWithout starts the MDT from its backup, while some OSTs are lost and others are stopped.
+func (r *run) restoreWithout(lost, stopped []*host) {
+	r.syncMounts()
+	r.note("FAULT: the MDT is lost, and is restored from its backup")
+	r.enter(afterRestore)
+	if r.damagedSinceBackup {
+		r.enter(repairedSinceBackup)
+	}
+	for _, h := range r.mdsHosts() {
+		r.stop(killed, h.mds)
+		h.mds = nil
+	}
+	r.model.Restore()
+	clear(r.copies) // The backup has not seen where their OSTs have come since.
+	for _, h := range lost {
+		r.destroyOST(h)
+	}
+	for _, h := range stopped {
+		r.note("FAULT: %s is stopped", h.ost)
+		r.stop(inOrder, h.oss)
+	}
+	first := r.hosts[0]
+	r.addMDS(first)
+	first.mds.stored = r.restoredDisk()
+	r.start(first.mds)
 }
 
 // restoredDisk is strake restore on an empty disk.
@@ -319,7 +329,6 @@ func (r *run) findLosses() losses {
 			}
 		}
 		if s.Gone {
-			r.enter(withGoneSnapshot)
 			found.snapshots[s.Name] = true
 		}
 	}
@@ -439,17 +448,38 @@ func (r *run) replaceOST(h *host) {
 		time.Sleep(time.Minute)
 		r.emptyOST(&old)
 	}
-	done := r.bounded("del_ost")
-	r.note("lctl del_ost %s", old.ost)
-	r.enter(afterDelOST)
-	r.succeed("del_ost", r.mds().drain(old.ost, admin.Remove).Err)
-	done()
+	err := r.deleteOST(old.ost)
+	if status.Of(err) == status.NotEmpty && old.oss == nil { // What the trash and the snapshots can still read needs another place.
+		replace()
+		err = r.deleteOST(old.ost)
+	}
+	if status.Of(err) == status.NotEmpty && old.oss == nil { // An empty object of a file of one copy cannot be moved.
+		r.dropDoubtfulSnapshots()
+		err = r.deleteOST(old.ost)
+	}
+	r.succeed("del_ost", err)
 	if old.oss != nil {
 		r.stop(inOrder, old.oss)
 	}
 	replace()
 	delete(r.copies, h)
 	r.model.DropBackup() // lctl drain advises a new one.
+}
+
+func (r *run) deleteOST(name string) error {
+	defer r.bounded("del_ost")()
+	err := r.mds().drain(name, admin.Remove).Err
+	r.note("lctl del_ost %s: %v", name, err)
+	return err
+}
+
+// dropDoubtfulSnapshots destroys the snapshots with a file that has met more failures than it survives.
+func (r *run) dropDoubtfulSnapshots() {
+	for _, s := range slices.Clone(r.model.Snapshots) {
+		if len(s.Tree.Paths(func(i *model.Inode) bool { return i.Trust != model.Sound })) > 0 {
+			r.dropSnapshot(s.Name)
+		}
+	}
 }
 
 // emptyOST is lctl drain: the servers move what they can, and the rest is migrated through a mount.

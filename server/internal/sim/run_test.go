@@ -37,7 +37,7 @@ func operations() []operation {
 		{name: "link", weight: 4, share: 70, ambushed: true, plan: (*run).link},
 		{name: "mkdir", weight: 4, share: 100, ambushed: true, plan: (*run).mkdir},
 		{name: "chmod", weight: 3, share: 70, ambushed: true, plan: (*run).chmod},
-		{name: "set-ID program", weight: 2, share: 4, plan: (*run).makeSetID},
+		{name: "set-ID program", weight: 2, share: 30, plan: (*run).makeSetID},
 		{name: "overlap", weight: 3, share: 60, ambushed: true, plan: (*run).overlap},
 		{name: "resync", weight: 10, share: 80, ambushed: true, plan: (*run).resync},
 		{name: "verify", weight: 2, share: 70, plan: (*run).verify},
@@ -50,8 +50,7 @@ func operations() []operation {
 		{name: "snapshot read", weight: 6, share: 100, ambushed: true, plan: (*run).readSnapshot},
 		{name: "backup", weight: 3, share: 35, plan: (*run).backUp},
 		{name: "restore", weight: 2, share: 100, plan: (*run).restore},
-		{name: "migrate", weight: 4, share: 60, ambushed: true, plan: (*run).migrateWhileAllServe},
-		{name: "migrate at any time", weight: 4, share: 4, plan: (*run).migrate},
+		{name: "migrate", weight: 4, share: 60, ambushed: true, plan: (*run).migrate},
 		{name: "mirror extend", weight: 2, share: 50, ambushed: true, plan: (*run).addMirror},
 		{name: "mirror delete", weight: 2, share: 50, ambushed: true, plan: (*run).deleteMirror},
 		{name: "drain", weight: 2, share: 40, ambushed: true, plan: (*run).drain},
@@ -138,6 +137,8 @@ type trial struct {
 	Only []string
 	// StopAt names a known fault that ends the run, although the run could go on after it.
 	StopAt string
+	// Scenario, unless it is empty, names one to run instead of drawn steps.
+	Scenario string
 	// Dir gets the disks.
 	Dir string
 }
@@ -154,6 +155,10 @@ func simulate(t trial) {
 	if len(t.Only) > 0 {
 		table = slices.DeleteFunc(operations(), func(op operation) bool { return !slices.Contains(t.Only, op.name) })
 	}
+	script, isScripted := scenarios()[t.Scenario]
+	if isScripted {
+		r.shape = script.shape()
+	}
 	r.model = model.New(r.shape.Trash)
 	r.cluster = &cluster{
 		history: newHistory(t.StopAt), dir: t.Dir, network: simnet.New(seed, r.shape.Latency),
@@ -162,7 +167,11 @@ func simulate(t trial) {
 	r.note("seed %d: %+v", seed, r.shape)
 	r.beforeFailure = r.enterHealerState
 	r.setUp()
-	for number := 1; number <= steps; number++ {
+	if isScripted {
+		r.beginStep(t.Scenario)
+		script.run(r)
+	}
+	for number := 1; number <= steps && !isScripted; number++ {
 		r.reseed(number)
 		r.step(table)
 	}

@@ -311,6 +311,9 @@ func (o outcome) report(t *testing.T) string {
 // command runs a trial again.
 func (t trial) command() string {
 	command := fmt.Sprint("make simulate SEED=", t.Seed)
+	if t.Scenario != "" {
+		return fmt.Sprintf("go test ./server/internal/sim -run 'TestScenarios/%s'", strings.ReplaceAll(t.Scenario, " ", "_"))
+	}
 	if len(t.Only) > 0 {
 		command += fmt.Sprintf(" ONLY='%s'", strings.Join(t.Only, ","))
 	}

@@ -7,7 +7,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
@@ -68,8 +67,10 @@ func (r *run) drawOffset(most int) int {
 }
 
 // drawBytes returns bytes without zeros, so that a hole is never right by chance.
-func (r *run) drawBytes(most int) []byte {
-	data := make([]byte, 1+r.drawOffset(most-1))
+func (r *run) drawBytes(most int) []byte { return r.randomBytes(1 + r.drawOffset(most-1)) }
+
+func (r *run) randomBytes(size int) []byte {
+	data := make([]byte, size)
 	for i := range data {
 		data[i] = 1 + byte(r.random.Uint32N(255))
 	}
@@ -124,19 +125,22 @@ func (r *run) create() func() {
 	return func() {
 		m := r.anyMount()
 		at := r.newPath("f")
-		data := r.drawBytes(oneOf(r, stripeBytes, maxFileBytes, maxFileBytes))
-		defer r.bounded("create")()
-		r.note("%v: user %d creates %s (%v) with %d bytes", m, i.Owner, at, s, len(data))
-		f, err := m.create(i.Owner, at, i.Mode, s.encoded())
-		if !r.dataCallSucceeded("create", i, err) {
-			return
-		}
-		i.File = &model.File{ID: f.FID().String()}
-		r.note("  it is %s", i.ID)
-		r.hasCode[i.ID] = s.hasCode()
-		r.model.Create(at, i)
-		r.writeAndClose(f, i, 0, data)
+		r.createFile(m, at, i, s, r.drawBytes(oneOf(r, stripeBytes, maxFileBytes, maxFileBytes)))
 	}
+}
+
+func (r *run) createFile(m *mount, at string, i *model.Inode, s striping, data []byte) {
+	defer r.bounded("create")()
+	r.note("%v: user %d creates %s (%v) with %d bytes", m, i.Owner, at, s, len(data))
+	f, err := m.create(i.Owner, at, i.Mode, s.encoded())
+	if !r.dataCallSucceeded("create", i, err) {
+		return
+	}
+	i.File = &model.File{ID: f.FID().String()}
+	r.note("  it is %s", i.ID)
+	r.hasCode[i.ID] = s.hasCode()
+	r.model.Create(at, i)
+	r.writeAndClose(f, i, 0, data)
 }
 
 func (r *run) write() func() {
@@ -182,12 +186,10 @@ func (r *run) truncate() func() {
 		size := oneOf(r, 0, r.drawOffset(i.Content.Size()), r.drawOffset(maxFileBytes))
 		defer r.bounded("truncate")()
 		r.note("%v: truncates %s from %d to %d bytes", m, at, i.Content.Size(), size)
-		if r.dataCallSucceeded("truncate", i, m.setattr(i.Owner, at, attr.ValidSize, attr.Attr{Size: uint64(size)})) {
+		if r.dataCallSucceeded("truncate", i, m.truncate(i.Owner, at, size, size == 0 && r.chance(50))) {
 			r.model.Change(i, i.Content.Truncate(size))
 			return
 		}
-		r.enter(justFailedTruncate)
-		defer r.leave(justFailedTruncate)
 		found, err := r.anyMount().stat(background, at)
 		r.succeed("stat after a failed truncate", err)
 		content, err := i.Content.AfterFailedTruncate(size, int(found.Size))
@@ -387,6 +389,13 @@ func (r *run) emptyTrash() func() {
 	return func() {
 		r.checkTrash()
 		r.note("lfs trash empty")
+		if r.model.Has(model.MDTFull) && len(r.model.Snapshots) > 0 { // What snapshots have stays, since its purge takes room.
+			_, err := r.mds().EmptyTrash(background, virtual.TrashRequest{})
+			r.metadataCallSucceeded("trash empty", rootID, err)
+			r.model.MayPurgeTrash()
+			r.checkTrash()
+			return
+		}
 		r.purgeTrash(virtual.TrashRequest{})
 		for _, i := range slices.Clone(r.model.Trash) {
 			r.model.TakeFromTrash(i, "")

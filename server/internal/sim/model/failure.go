@@ -110,6 +110,13 @@ func (m *Model) expose() {
 	}
 }
 
+// MayPurgeTrash notes a purge of the whole trash that may have been done in part.
+func (m *Model) MayPurgeTrash() {
+	for _, i := range m.Trash {
+		i.mayBePurged = true
+	}
+}
+
 // snapshotHolds reports whether a snapshot needs all the objects that a file has now.
 func (m *Model) snapshotHolds(file *Inode) bool {
 	for _, s := range m.Snapshots {

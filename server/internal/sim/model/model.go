@@ -194,13 +194,9 @@ func (m *Model) TakeFromTrash(i *Inode, path string) {
 // MayHaveLeftTrash reports whether an entry may have been purged without a command.
 func (i *Inode) MayHaveLeftTrash() bool { return i.mayBePurged || i.Trust != Sound }
 
-// MakeSnapshot adds a snapshot. No program runs from it with the rights of another user.
+// MakeSnapshot adds a snapshot.
 func (m *Model) MakeSnapshot(name string) {
-	tree := m.Live.copied(func(i *Inode) *Inode {
-		c := freeze(i)
-		c.Mode &^= SetID
-		return c
-	})
+	tree := m.Live.copied(freeze)
 	m.Snapshots = append(m.Snapshots, &Snapshot{Name: name, Tree: tree})
 }
 

@@ -6,12 +6,6 @@ PAUSE=2 result=passed
 set +eE
 trap 'echo "FAILED: $BASH_COMMAND"; logs; result=failed' ERR
 of() { systemctl show -P "$2" "strake@$1"; }
-# unless_remounted DIR COMMAND...: the command succeeds, or it fails for a known cause, which the test reports. A client opens its mount
-# point after umount, and the wildcard map of autofs then mounts it again.
-unless_remounted() {
-	"${@:2}" && return
-	[[ $1 == /net/* ]] && echo "KNOWN: ${*:2}"
-}
 restarted() { [[ $(of "$1" NRestarts) != 0 ]] && systemctl is-active "strake@$1"; }
 
 if [[ ! -e /second ]]; then
@@ -86,9 +80,9 @@ else
 	for dir in /mnt/auto /net/home /direct; do
 		echo "$dir is mounted at its use, unmounted when idle, and again"
 		for _ in 1 2; do
-			unless_remounted $dir not mounted $dir
+			not mounted $dir
 			says 0 hello timeout 60 cat $dir/f
-			unless_remounted $dir soon not client $dir
+			soon not client $dir
 		done
 	done
 	echo "role all, from a binary of no package"
@@ -102,11 +96,7 @@ else
 	says 0 "strake@mds.service" tar -xOzf <(strake diag -o -) --wildcards '*/journal'
 	umount /mnt/boot
 	dpkg --purge strake
-	if mounted /net/home; then
-		unless_remounted /net/home says 1 "" pidof strake
-	else
-		says 1 "" pidof strake
-	fi
+	says 1 "" pidof strake
 	not mounted /mnt/solo
 	echo "second boot: $result"
 fi

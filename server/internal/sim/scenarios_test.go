@@ -1,0 +1,266 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/snapshots"
+	"github.com/strakefs/strake/server/internal/sim/model"
+)
+
+// scenario is a fixed order of steps that seeds meet too seldom. The model judges it as it does a seed.
+type scenario struct {
+	hosts int
+	trash bool
+	run   func(*run)
+}
+
+func (s scenario) shape() shape {
+	return shape{Hosts: s.hosts, Replicas: 1, Trash: s.trash, Latency: 50 * time.Microsecond, DiskLatency: 100 * time.Microsecond}
+}
+
+func scenarios() map[string]scenario {
+	return map[string]scenario{
+		"del_ost keeps what parity can read":        {hosts: 3, trash: true, run: (*run).deleteOSTUnderRemovedFiles},
+		"failed truncate changes nothing":           {hosts: 3, run: (*run).truncateWithoutRoom},
+		"trash that snapshots hold stays":           {hosts: 3, trash: true, run: (*run).fillUnderHeldTrash},
+		"full MDT keeps its reserve from snapshots": {hosts: 3, run: (*run).removeOnFullMDT},
+		"restore finds new parity":                  {hosts: 4, run: restoreAfterCoding(0)},
+		"restore waits for new parity":              {hosts: 4, run: restoreAfterCoding(1)},
+		"restored snapshot shows no later bytes":    {hosts: 5, run: (*run).restoreAfterThaw},
+		"restore names a snapshot that is gone":     {hosts: 3, run: (*run).restoreAfterDestroy},
+		"set-ID program does not run":               {hosts: 3, run: (*run).removeSetIDProgram},
+		"data version does without a silent copy":   {hosts: 4, run: (*run).askVersionsAfterPowerCut},
+		"rollback blames no sound file":             {hosts: 4, run: (*run).rollBackBehindCoding},
+		"outdated clone never serves":               {hosts: 3, run: (*run).cloneReportsFirst},
+	}
+}
+
+func TestScenarios(t *testing.T) {
+	for _, name := range slices.Sorted(maps.Keys(scenarios())) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if o := runTrial(t, trial{Seed: 1, Scenario: name}); o.Violation != "" || len(o.KnownFaultsMet) > 0 {
+				t.Error(o.report(t))
+			}
+		})
+	}
+}
+
+func twoPlusOne() striping { return striping{code: layout.Code{Data: 2, Parity: 1}} }
+
+// putFiles makes files of the largest size, and returns their paths.
+func (r *run) putFiles(count int, s striping) (paths []string) {
+	for range count {
+		at := r.newName("f")
+		r.createFile(r.mounts[0], at, &model.Inode{Mode: 0o644, Owner: users()[0], Survives: s.survives()}, s, r.randomBytes(maxFileBytes))
+		paths = append(paths, at)
+	}
+	r.syncMounts()
+	time.Sleep(quietTime)
+	return paths
+}
+
+func (r *run) codeFiles(paths []string) {
+	for _, at := range paths {
+		r.succeed("coding "+at, r.mounts[0].resync(r.fidOf(r.model.Live[at])))
+	}
+}
+
+func (r *run) unlinkFiles(paths []string) {
+	for _, at := range paths {
+		r.succeed("removing "+at, r.mounts[0].remove(users()[0], at, false))
+		r.model.Unlink(at)
+	}
+	time.Sleep(quietTime)
+}
+
+// takeSnapshot returns the new snapshot's name.
+func (r *run) takeSnapshot() string {
+	r.makeSnapshot()()
+	return r.model.Snapshots[len(r.model.Snapshots)-1].Name
+}
+
+func (r *run) fillOST(h *host) {
+	r.model.Fail(h.name, model.Full)
+	r.fillBut(h.oss, h.ost, 0)
+}
+
+func (r *run) expect(holds bool, format string, args ...any) {
+	if !holds {
+		r.fail(unexpected, format, args...)
+	}
+}
+
+func (r *run) deleteOSTUnderRemovedFiles() {
+	paths := r.putFiles(4, twoPlusOne())
+	r.codeFiles(paths)
+	name := r.takeSnapshot()
+	r.unlinkFiles(paths[:2])
+	r.emptyTrash()()
+	r.unlinkFiles(paths[2:])
+	lost := r.hosts[2]
+	r.destroyOST(lost)
+	r.succeed("deactivate", r.mds().deactivate(lost.ost))
+	time.Sleep(quietTime)
+	r.emptyOST(lost)
+	err := r.deleteOST(lost.ost)
+	for _, word := range []string{"2 entries of the trash", "2 files that only snapshots have", paths[3], "in the snapshots " + name} {
+		r.expect(status.Of(err) == status.NotEmpty && strings.Contains(err.Error(), word), "del_ost gives %v; want a refusal with %q", err, word)
+	}
+}
+
+func (r *run) truncateWithoutRoom() {
+	paths := r.putFiles(3, striping{stripes: 3, copies: 1})
+	r.takeSnapshot()
+	r.fillOST(r.hosts[1])
+	time.Sleep(quietTime)
+	for n, at := range paths {
+		err := r.mounts[0].truncate(users()[0], at, 0, n > 0)
+		r.expect(status.Errno(err) == syscall.ENOSPC, "truncating %s gives %v; want ENOSPC", at, err)
+		time.Sleep(time.Second) // The MDT gets the close, with the size that the client believes.
+		r.checkFile(r.mounts[1], at, r.model.Live[at])
+	}
+	list, err := r.mds().Snapshots(background, snapshots.Order{Verb: snapshots.List})
+	r.succeed("snapshot_list", err)
+	r.expect(list.Bytes < stripeBytes, "the failed truncates have left %d bytes in the snapshot", list.Bytes)
+}
+
+func (r *run) fillUnderHeldTrash() {
+	held := r.putFiles(3, striping{stripes: 3, copies: 1})
+	r.takeSnapshot()
+	unheld := r.putFiles(1, striping{stripes: 3, copies: 1})
+	r.unlinkFiles(slices.Concat(held, unheld))
+	r.fillOST(r.hosts[1])
+	time.Sleep(quietTime)
+	left := r.checkTrash()
+	r.expect(len(left) == len(held), "the trash has %d files; want the %d that a snapshot has", len(left), len(held))
+}
+
+func (r *run) removeOnFullMDT() {
+	small := striping{onMDT: true, stripes: 1, copies: 1}
+	held := r.putFiles(1, small)
+	name := r.takeSnapshot()
+	unheld := r.putFiles(1, small)
+	r.model.Fail(r.hosts[0].name, model.MDTFull)
+	r.fillBut(r.leader().mds, mdtName, -reserveBytes/8)
+	time.Sleep(quietTime)
+	err := r.mounts[0].remove(users()[0], held[0], false)
+	r.expect(status.Errno(err) == syscall.ENOSPC, "removing a file of a snapshot gives %v; want ENOSPC", err)
+	r.unlinkFiles(unheld)
+	r.dropSnapshot(name)
+	r.unlinkFiles(held)
+}
+
+// restoreAfterCoding loses the MDT and an OST of files that were coded after the backup. Some other OSTs start late.
+func restoreAfterCoding(late int) func(*run) {
+	return func(r *run) {
+		paths := r.putFiles(12, twoPlusOne())
+		r.takeSnapshot()
+		r.backUp()()
+		r.codeFiles(paths)
+		time.Sleep(quietTime)
+		r.restoreWithout(r.hosts[3:], r.hosts[1:1+late])
+		r.succeed("deactivate", r.mds().deactivate(r.hosts[3].ost))
+		time.Sleep(time.Minute)
+	}
+}
+
+// restoreAfterThaw has files whose coded objects are all up, while a copy of the first component keeps their election waiting.
+func (r *run) restoreAfterThaw() {
+	s := twoPlusOne()
+	s.mirroredHead = true
+	paths := r.putFiles(20, s)
+	r.codeFiles(paths)
+	r.takeSnapshot()
+	r.backUp()()
+	for _, at := range paths {
+		f, err := r.mounts[0].open(background, users()[0], at, syscall.O_WRONLY)
+		r.succeed("open", err)
+		r.writeAndClose(f, r.model.Live[at], 0, r.randomBytes(maxFileBytes))
+	}
+	time.Sleep(quietTime)
+	r.restoreWithout(nil, r.hosts[1:3])
+	r.readSnapshotsEarly()
+}
+
+func (r *run) restoreAfterDestroy() {
+	r.putFiles(4, striping{stripes: 1, copies: 2})
+	gone, kept := r.takeSnapshot(), r.takeSnapshot()
+	r.backUp()()
+	r.dropSnapshot(gone)
+	time.Sleep(quietTime)
+	r.restoreWithout(nil, nil)
+	r.awaitTargets()
+	list, err := r.mds().Snapshots(background, snapshots.Order{Verb: snapshots.List})
+	r.succeed("snapshot_list", err)
+	got := fmt.Sprint(namesOf(list.Snapshots), namesOf(list.Gone))
+	r.expect(got == fmt.Sprint([]string{kept}, []string{gone}), "the snapshots and those that are gone are %s; want %s and %s", got, kept, gone)
+	r.expect(!r.healthFinds(admin.KindFilesDamaged), "health: %s", sentences(r.mds().health()))
+}
+
+func namesOf(list []snapshots.Info) (names []string) {
+	for _, s := range list {
+		names = append(names, s.Name)
+	}
+	return names
+}
+
+func (r *run) removeSetIDProgram() {
+	paths := r.putFiles(1, striping{})
+	r.makeSetID()()
+	r.takeSnapshot()
+	r.unlinkFiles(paths)
+}
+
+func (r *run) cloneReportsFirst() {
+	r.putFiles(3, striping{stripes: 3, copies: 1})
+	original := r.hosts[1]
+	image, err := original.oss.running.disk.Image()
+	r.must(err)
+	r.runClone(original, image, time.Minute)
+}
+
+// askVersionsAfterPowerCut begins before the client knows that the host of a primary copy is silent.
+func (r *run) askVersionsAfterPowerCut() {
+	s := striping{stripes: 3, copies: 2}
+	paths := r.putFiles(4, s)
+	h := r.hosts[1]
+	r.trouble[h] |= away
+	r.model.Fail(h.name, model.Interrupted)
+	r.halt(powerCut, h)
+	defer r.bounded("lfs data_version")()
+	var asking sync.WaitGroup
+	for _, at := range paths {
+		asking.Go(func() {
+			_, err := r.mounts[0].files.GetVirtual(background, as(rootID), r.fidOf(r.model.Live[at]), virtual.VersionNow, nil)
+			r.succeed("the data version of "+at, err)
+		})
+	}
+	asking.Wait()
+}
+
+// rollBackBehindCoding brings back the mirrors that coding has dropped, without the history of a later snapshot.
+func (r *run) rollBackBehindCoding() {
+	paths := r.putFiles(8, twoPlusOne())
+	h := r.hosts[1]
+	image, err := h.oss.running.disk.Image()
+	r.must(err)
+	r.codeFiles(paths)
+	r.takeSnapshot()
+	r.rollBackTo(h, image)
+	time.Sleep(2 * surveyTime)
+	listed, err := r.mounts[0].damaged([]uint32{h.index})
+	r.succeed("lfs find --damaged", err)
+	r.expect(len(listed) == 0, "sound files are listed: %v", listed)
+}
