@@ -46,7 +46,7 @@ func (d *drain) leftovers(ctx context.Context) (list []leftover, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("finding who needs %v: %w", u.FID, err)
 		}
-		if u.Trashed || slices.Contains(holders.OSTs, d.index) { // A keeper never gets the objects that its layout only asks for.
+		if u.Trashed || slices.Contains(holders.OSTs, d.index) { // A keeper's unused component may name the OST, but never gets objects.
 			list = append(list, leftover{u, holders})
 		}
 	}

@@ -10,7 +10,7 @@ type reserver interface {
 }
 
 // reserving runs a change that makes the spans zeros or cuts them off, once all their OSTs have saved the old bytes that snapshots need.
-// Otherwise one that lacks the room would fail the call after others have lost their bytes. No OST saves any unless all have room.
+// Otherwise one that lacks the room would fail the call after others have lost their bytes. Each OST checks its room before any saves.
 func (p *pins) reserving(change func() error) error {
 	stripes, _ := p.split()
 	for i := range stripes {

@@ -24,10 +24,13 @@ func (o *Object) Reserve(e extent.Extent, lock ldlm.Handle) (unsaved bool, err e
 	return reply.UnsavedBytes > 0, err
 }
 
-// SaveAhead has the OST save what snapshots need of the bytes that were reserved.
+// SaveAhead has the OST save what snapshots need of the bytes that were reserved. It fails if Reserve has.
 func (o *Object) SaveAhead(e extent.Extent, lock ldlm.Handle) error {
-	if !o.reserved.Load() {
+	if !o.osc.reserves.Load() {
 		return nil
+	}
+	if !o.reserved.Load() {
+		return o.fail("reserve", e.Start, status.Errorf(status.NoSpace, "this copy could not reserve"))
 	}
 	_, err := o.reserve(&wirepb.ReserveRequest{Start: e.Start, End: e.End, Save: true}, lock)
 	return err

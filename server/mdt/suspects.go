@@ -159,7 +159,7 @@ func (s *suspects) decide(ctx context.Context, f fid.FID, r *record.Suspect, awa
 	return true, s.settleLocked(f, spliced)
 }
 
-// mayList reports whether a file may still have an object. One that was replaced while its OST was away has given the file no bytes.
+// mayList reports whether a file may still have an object. If the object was replaced while its OST was away, its later changes are not in the file.
 func (s *suspects) mayList(f fid.FID, object layout.Stripe) bool {
 	var n record.Inode
 	var l layout.Layout

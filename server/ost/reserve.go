@@ -11,7 +11,7 @@ import (
 	"github.com/strakefs/strake/server/target"
 )
 
-// serveReserve prepares a truncate or a punch of several objects, so that it fails on none of them for lack of room.
+// serveReserve prepares a truncate or a punch of several objects, so that a lack of room fails it before any of them is changed.
 func (o *OST) serveReserve(e *env.Env, x *target.Export, c *rpc.Call) error {
 	m := wirepb.ReserveRequest{Object: scratchOf(e).fresh()}
 	if err := c.Decode(&m); err != nil {
@@ -40,6 +40,7 @@ func (o *OST) serveReserve(e *env.Env, x *target.Export, c *rpc.Call) error {
 		reply.UnsavedBytes, err = o.admitImages(e, c, id, ext)
 	}
 	if err != nil {
+		o.versions.undo.Cancel(id, ext)
 		return err
 	}
 	c.Reply = reply

@@ -147,7 +147,7 @@ func (s versions) noteOwners(e *env.Env, m *wirepb.SnapshotRequest) {
 
 func orderOf(m *wirepb.SnapshotRequest) (undo.Order, error) {
 	parts := [...]undo.Part{undo.Confirmed, undo.Missed, undo.Earlier}
-	o := undo.Order{Serial: m.Serial, KeepOthers: m.KeepOthers, Restored: m.Restored}
+	o := undo.Order{Serial: m.Serial, KeepOthers: m.KeepOthers, Restored: fid.Epoch(m.Restored)}
 	for _, c := range m.Cuts {
 		epoch := fid.Epoch(c.Epoch)
 		if epoch == 0 || epoch > fid.MaxEpoch || uint32(c.Part) >= uint32(len(parts)) || len(o.Cuts) > int(fid.SlotList) {

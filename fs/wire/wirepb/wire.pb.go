@@ -14042,8 +14042,8 @@ type SnapshotRequest struct {
 	// keep_others keeps the snapshots that cuts lacks.
 	KeepOthers bool   `protobuf:"varint,4,opt,name=keep_others,json=keepOthers,proto3" json:"keep_others,omitempty"`
 	Epoch      uint32 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// restored says that cuts may have snapshots that were destroyed after the MDT's backup.
-	Restored      bool `protobuf:"varint,6,opt,name=restored,proto3" json:"restored,omitempty"`
+	// restored is the epoch up to which cuts are those of a backup of the MDT, and may have been destroyed since. It is 0 without a restore.
+	Restored      uint32 `protobuf:"varint,6,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14113,11 +14113,11 @@ func (x *SnapshotRequest) GetEpoch() uint32 {
 	return 0
 }
 
-func (x *SnapshotRequest) GetRestored() bool {
+func (x *SnapshotRequest) GetRestored() uint32 {
 	if x != nil {
 		return x.Restored
 	}
-	return false
+	return 0
 }
 
 // SnapshotReply has the highest epoch that the OST has heard of, and the bytes that it has retained in each epoch.
@@ -14126,7 +14126,7 @@ type SnapshotReply struct {
 	Highest uint32                 `protobuf:"varint,1,opt,name=highest,proto3" json:"highest,omitempty"`
 	Epochs  []uint32               `protobuf:"varint,2,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`
 	Bytes   []int64                `protobuf:"zigzag64,3,rep,packed,name=bytes,proto3" json:"bytes,omitempty"`
-	// destroyed has those cuts of a request with restored that the OST has dropped on an earlier order.
+	// destroyed has those cuts up to restored that the OST has dropped on an earlier order.
 	Destroyed     []uint32 `protobuf:"varint,4,rep,packed,name=destroyed,proto3" json:"destroyed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -17270,7 +17270,7 @@ const file_wire_proto_rawDesc = "" +
 	"\vkeep_others\x18\x04 \x01(\bR\n" +
 	"keepOthers\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\rR\x05epoch\x12\x1a\n" +
-	"\brestored\x18\x06 \x01(\bR\brestored\x1a\xe5\x01\n" +
+	"\brestored\x18\x06 \x01(\rR\brestored\x1a\xe5\x01\n" +
 	"\x03Cut\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\rR\x05epoch\x129\n" +
 	"\x04part\x18\x02 \x01(\x0e2%.strake.wire.SnapshotRequest.Cut.PartR\x04part\x12\x18\n" +

@@ -2,10 +2,12 @@ package mdd
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
@@ -22,14 +24,23 @@ type Holder struct {
 	Size   uint64
 }
 
-// Holders returns those of the file or keeper n. It leaves out files of snapshots whose records are lost.
+// Holders returns those of the file or keeper n. It leaves out files of snapshots whose records are lost, and fails if it cannot tell.
 func (r *Retention) Holders(list *history.List, n *record.Inode) (holders []Holder, err error) {
+	if list.Damaged {
+		return nil, status.Errorf(status.IO, "the list of snapshots is damaged: run strake check --repair on the stopped MDT")
+	}
+	// Until a restore has found the newest objects of a file, its aliases lack the coded ones.
+	present := n.Layout
+	withheld := layout.IsUnsettled(n.Layout) && r.t.HealEntry(n.FID) == record.HealRestored
 	add := func(snapshot string, n *record.Inode) error {
 		h := Holder{Snapshot: snapshot, Size: extent.EOF}
 		if n.SizeValid {
 			h.Size = n.Size
 		}
 		err := n.DecodeLayout(&h.Layout)
+		if err == nil && withheld && snapshot != "" {
+			err = h.Layout.Decode(present)
+		}
 		if err == nil && h.Layout.HasObjects() {
 			holders = append(holders, h)
 		}
@@ -40,11 +51,16 @@ func (r *Retention) Holders(list *history.List, n *record.Inode) (holders []Hold
 			return nil, err
 		}
 	}
-	for _, alias := range r.Aliases(list, n) {
+	for _, s := range slices.Backward(list.Shown()) {
 		var past record.Inode
-		s := list.InSlot(alias.Slot())
-		err := r.t.Get(alias, &past)
-		if s == nil || IsGone(err) || errors.Is(err, history.ErrLost) {
+		err := r.holderIn(s, n.DataID())
+		if errors.Is(err, store.ErrNotFound) {
+			break
+		}
+		if err == nil {
+			err = r.t.Get(r.past.FID.InSlot(s.Slot), &past)
+		}
+		if IsGone(err) || errors.Is(err, history.ErrLost) {
 			continue
 		}
 		if err == nil {

@@ -7,7 +7,7 @@ import (
 )
 
 // unheldBook counts the entries of the trash whose objects no snapshot needs. A new snapshot needs none that are in the trash already,
-// so only the removal of a snapshot makes it count anew. Until then it is too low.
+// so only the removal of a snapshot makes it count anew. During a count it is too low.
 type unheldBook struct {
 	TrashBook
 	// removals is that of the list which it counts for; guarded by scanMu

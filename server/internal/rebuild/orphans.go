@@ -283,7 +283,10 @@ func (h *Healer) checkNoSnapshotIsGone(file *heal.File, l *layout.Layout, taken 
 		if o.placement.GetParity() == nil || c == nil {
 			continue
 		}
-		epochs, _, err := h.o.Files.Readers(file.FID, c.ID)
+		epochs, known, err := h.o.Files.Readers(file.FID, c.ID)
+		if !known { // Any snapshot may have the component.
+			epochs = h.o.Epochs()
+		}
 		if err == nil && len(epochs) > 0 {
 			p := h.newHistoryPass(file, []layout.Copy{*object}, epochs)
 			_, err = p.ask(nil, 0, 0, &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_DESCRIBE, Epochs: p.epochs}, new(rpc.Request))

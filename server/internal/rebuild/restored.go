@@ -69,7 +69,7 @@ func (h *Healer) electNow(ctx context.Context, f fid.FID) error {
 // elect makes the newest copy of each stripe its primary, and clears Restored.
 func (w work) elect(ctx context.Context) error {
 	// Otherwise copies would be rebuilt that exist among the kept objects. The background scan logs the error.
-	_ = w.Reattach(ctx)
+	unattached := w.Reattach(ctx)
 	seen := w.x.file
 	finished, err := w.finishedCopies()
 	if err != nil {
@@ -80,7 +80,7 @@ func (w work) elect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := w.x.awaitParity(mtimes); err != nil {
+	if err := w.x.awaitParity(mtimes, unattached); err != nil {
 		return err
 	}
 	_, err = w.change(ctx, func(x situation, l *layout.Layout) error {
@@ -107,15 +107,18 @@ func (w work) elect(ctx context.Context) error {
 	return err
 }
 
-// awaitParity refuses an election while a component with a code lacks an object, and an OST is down that may have parity from after the
-// backup. Rebuilding the component's mirrors would void that parity. found has the objects that exist.
-func (x situation) awaitParity(found map[layout.Stripe]time.Time) error {
+// awaitParity refuses an election while a component with a code lacks an object, and parity from after the backup may yet
+// join it. Rebuilding the component's mirrors would void that parity. found has the objects that exist, and unattached is Reattach's error.
+func (x situation) awaitParity(found map[layout.Stripe]time.Time, unattached error) error {
 	exists := func(o layout.Copy) bool {
 		_, ok := found[o.Stripe]
 		return ok
 	}
 	if !x.file.Layout.HasCode() || x.file.Layout.ReadableFrom(extent.EOF, exists) {
 		return nil
+	}
+	if unattached != nil {
+		return status.Errorf(status.IO, "%v may need parity that has not been reattached yet: %v", x.file.FID, unattached)
 	}
 	for index, o := range x.osts {
 		if !o.ready && !o.overdue && !(o.away && o.deactivated) {

@@ -207,6 +207,16 @@ func (r *run) restoreAfterDestroy() {
 	got := fmt.Sprint(namesOf(list.Snapshots), namesOf(list.Gone))
 	r.expect(got == fmt.Sprint([]string{kept}, []string{gone}), "the snapshots and those that are gone are %s; want %s and %s", got, kept, gone)
 	r.expect(!r.healthFinds(admin.KindFilesDamaged), "health: %s", sentences(r.mds().health()))
+	r.recover()
+
+	r.backUp()()
+	r.dropSnapshot(kept)
+	time.Sleep(quietTime)
+	r.restoreWithout(nil, nil)
+	r.awaitTargets()
+	list, err = r.mds().Snapshots(background, snapshots.Order{Verb: snapshots.Create, Name: kept})
+	r.succeed("snapshot_create with the name of one that is gone", err)
+	r.expect(len(list.Gone) == 0, "the name %s is in use again, and %v are listed as gone", kept, namesOf(list.Gone))
 }
 
 func namesOf(list []snapshots.Info) (names []string) {

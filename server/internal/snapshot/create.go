@@ -317,6 +317,7 @@ func (a *attempt) show(unsure map[layout.OSTIndex][]history.UnsureObject) error 
 	defer m.editing.Unlock()
 	err := m.commit(func(tx *store.Tx) {
 		m.catalog.Put(tx, &s)
+		m.dropGone(tx, s.Name)
 		m.osts.putConfirmed(tx)
 	})
 	if err != nil {

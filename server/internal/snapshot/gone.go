@@ -79,3 +79,14 @@ func (m *Manager) forgetGone(name string, preview bool) error {
 	}
 	return m.commit(func(tx *store.Tx) { tx.Delete(m.catalog.Book.Table, goneKey(gone[i].Epoch)) })
 }
+
+// dropGone adds to tx the end of a gone snapshot's record, when a new snapshot takes its name. Otherwise the advice to destroy the gone
+// one would hit the new one.
+func (m *Manager) dropGone(tx *store.Tx, name string) {
+	gone, _ := m.gone() // A device that cannot be read fails the commit too.
+	for _, s := range gone {
+		if s.Name == name {
+			tx.Delete(m.catalog.Book.Table, goneKey(s.Epoch))
+		}
+	}
+}

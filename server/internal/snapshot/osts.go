@@ -53,8 +53,9 @@ type osts struct {
 	book    history.Book
 	wake    chan struct{}
 	running sync.WaitGroup
-	// restored says that the MDT has started from a backup, or before the decision about one.
-	restored bool
+	// restored is the epoch of the newest snapshot that a restore has brought back, or 0. A later one may reuse an epoch that an absent
+	// OST has dropped.
+	restored fid.Epoch
 	// markGone is told of a snapshot that an OST has dropped since that backup.
 	markGone func(fid.Epoch) error
 
@@ -82,7 +83,13 @@ func newOSTs(life context.Context, o *Options, markGone func(fid.Epoch) error) (
 		life: life, o: o, book: o.MDT.Catalog().Book, wake: make(chan struct{}, 1), markGone: markGone,
 		order: order{serial: o.Starts << store.CountBits}, confirmed: map[layout.OSTIndex]fid.Epoch{}, states: map[*osp.OSP]*ostState{},
 	}
-	_, s.restored = o.OSTs.Restored()
+	if backup, restored := o.OSTs.Restored(); restored {
+		for _, snapshot := range o.MDT.Catalog().List().Shown() {
+			if !time.Unix(0, snapshot.MadeNs).After(backup.Made) {
+				s.restored = snapshot.Epoch
+			}
+		}
+	}
 	s.reorder()
 	_, err := s.book.Each(keyConfirmed, func(_, value []byte) {
 		_ = json.Unmarshal(value, &s.confirmed) // The OSTs confirm their epochs again.
@@ -135,7 +142,7 @@ func (s *osts) highest() (highest fid.Epoch) {
 func (s *osts) request(o order, ost layout.OSTIndex) *wirepb.SnapshotRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	q := &wirepb.SnapshotRequest{Serial: o.serial, KeepOthers: o.keepOthers, Restored: s.restored}
+	q := &wirepb.SnapshotRequest{Serial: o.serial, KeepOthers: o.keepOthers, Restored: uint32(s.restored)}
 	room, unsure := unsureMax, map[*wirepb.SnapshotRequest_Cut][]history.UnsureObject{}
 	for _, snapshot := range o.list.All {
 		c := &wirepb.SnapshotRequest_Cut{Epoch: uint32(snapshot.Epoch)}

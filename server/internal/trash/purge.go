@@ -79,6 +79,14 @@ func (t *Trash) Expire(ctx context.Context) error {
 		if done {
 			t.expired.Inc()
 		}
-		return true, err
+		return true, unlessHeld(err)
 	})
+}
+
+// unlessHeld lets a pass go on to the entries whose purge frees room on a full MDT.
+func unlessHeld(err error) error {
+	if err == mdop.ErrHeld { // errors.Is would match every error of its kind.
+		return nil
+	}
+	return err
 }

@@ -149,7 +149,7 @@ func (t *Trash) reclaimFrom(ctx context.Context, from []byte, s Shortage) (some 
 		}
 		txn.Env.Reset()
 		var gain quota.Usage
-		if e.Link && s.ID == (quota.ID{}) && s.OnMDT {
+		if e.Link && s.ID == (quota.ID{}) && s.relievesMDT(txn, e.FID) {
 			gain.Inodes = 1
 		} else if !e.Link && !t.o.InUse(e.FID) && txn.Get(e.FID, &n) == nil {
 			gain = s.gain(txn, &n, &l)
@@ -159,6 +159,9 @@ func (t *Trash) reclaimFrom(ctx context.Context, from []byte, s Shortage) (some 
 		}
 		t.purgedNs.Store(time.Now().UnixNano())
 		done, err := t.purge(ctx, e, false)
+		if err != nil && unlessHeld(err) == nil {
+			return true, nil
+		}
 		if done {
 			t.reclaimed.Inc()
 			t.noteReclaim(&s)

@@ -106,7 +106,8 @@ func (st *state) clone() *state {
 	}
 }
 
-// hasDropped reports whether the OST has been told that the snapshot of an epoch is destroyed. Each order has all older snapshots.
+// hasDropped reports whether the OST has been told that the snapshot of an epoch is destroyed. The order that has brought its highest
+// epoch has listed every earlier snapshot that existed, so the OST lacks one only for that reason, or through damage.
 func (st *state) hasDropped(epoch fid.Epoch) bool {
 	return epoch <= st.highest && !st.epochs.Has(epoch) && !st.mayLackCuts && len(st.losses) == 0
 }
@@ -156,15 +157,15 @@ type Order struct {
 	Cuts []Cut
 	// KeepOthers keeps the snapshots that are not listed. An MDT that was restored does not know them all.
 	KeepOthers bool
-	// Restored says that the list may have snapshots that were destroyed after the MDT's backup. The OST does not take those back.
-	Restored bool
+	// Restored is the epoch up to which the cuts are those of a backup of the MDT. The OST does not take back those destroyed since.
+	Restored fid.Epoch
 }
 
-// Destroyed returns the cuts of an order with Restored that an earlier order has destroyed.
+// Destroyed returns the cuts up to Restored that an earlier order has destroyed.
 func (s *Store) Destroyed(o Order) (epochs []fid.Epoch) {
 	st := s.state.Load()
 	for _, c := range o.Cuts {
-		if o.Restored && st.hasDropped(c.Epoch) {
+		if c.Epoch <= o.Restored && st.hasDropped(c.Epoch) {
 			epochs = append(epochs, c.Epoch)
 		}
 	}
@@ -257,7 +258,7 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 		s.book.PutHighest(tx, next.highest)
 	}
 	for _, c := range o.Cuts {
-		if next.epochs.Has(c.Epoch) || o.Restored && was.hasDropped(c.Epoch) {
+		if next.epochs.Has(c.Epoch) || c.Epoch <= o.Restored && was.hasDropped(c.Epoch) {
 			continue
 		}
 		switch {

@@ -129,6 +129,9 @@ func (s *Store) Reserve(id fid.ObjectID, ext extent.Extent) {
 	s.reservations.begin(id, ext, s.state.Load().highest)
 }
 
+// Cancel ends a reservation whose change will not come.
+func (s *Store) Cancel(id fid.ObjectID, ext extent.Extent) { s.reservations.take(id, ext) }
+
 // SaveAhead saves the images for a change that was reserved, so that the change needs no room. It alters no version.
 func (s *Store) SaveAhead(ctx context.Context, e *env.Env, id fid.ObjectID, ext extent.Extent) error {
 	ob, err := s.ofd.Objects.Acquire(e, id)
