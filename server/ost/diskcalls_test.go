@@ -1,7 +1,6 @@
 package ost_test
 
 import (
-	"context"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -50,7 +49,7 @@ func TestCallsAtTheDiskAreBounded(t *testing.T) {
 func (p *peer) readAs(user uint32, id uint64, into []byte) error {
 	m := &wirepb.ReadRequest{Object: object(id), Length: uint32(len(into))}
 	m.Object.User = user
-	return p.i.Do(context.Background(), &rpc.Request{Op: wire.OpRead, Body: m, Into: into})
+	return p.run(&rpc.Request{Op: wire.OpRead, Body: m, Into: into})
 }
 
 // Each stream is a mount that keeps its default of bytes in flight.

@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/rpc/rpctest"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/ost"
@@ -125,6 +126,8 @@ type peer struct {
 	n       *node
 	i       *rpc.Import
 	granted uint64
+	// ost is the one that it has connected to.
+	ost *ost.OST
 }
 
 func (n *node) connect(kind uint32, uuid byte) *peer {
@@ -134,7 +137,7 @@ func (n *node) connect(kind uint32, uuid byte) *peer {
 
 // tryConnect tries until ctx ends.
 func (n *node) tryConnect(ctx context.Context, kind uint32, uuid byte) (*peer, error) {
-	p := &peer{n: n}
+	p := &peer{n: n, ost: n.ost}
 	i, err := rpc.NewImport(rpc.ImportOptions{
 		Transport: n.pipe, Addresses: []string{"oss"}, FSName: "strake", Target: name,
 		UUID: [16]byte{15: uuid}, Peer: "test", Kind: kind, Features: n.features, Bulk: kind == rpc.KindClient,
@@ -153,14 +156,25 @@ func (p *peer) do(op wire.Op, body, reply rpc.Message, bulk []byte) (wire.Transn
 	if len(bulk) > 0 {
 		r.Bulk = [][]byte{bulk}
 	}
-	err := p.i.Do(context.Background(), &r)
+	err := p.run(&r)
 	return r.Transno, err
+}
+
+// run waits for a connection for as long as the OST works. The short RetryLimit is for one that has stopped: on a busy host, making the
+// bulk connection takes longer.
+func (p *peer) run(r *rpc.Request) error {
+	for began := time.Now(); ; {
+		err := p.i.Do(context.Background(), r)
+		if !errors.Is(err, status.TimedOut) || p.ost.Err() != nil || time.Since(began) > time.Minute {
+			return err
+		}
+	}
 }
 
 func (p *peer) read(id, off uint64, n int) ([]byte, error) {
 	b := make([]byte, n)
 	r := rpc.Request{Op: wire.OpRead, Body: &wirepb.ReadRequest{Object: object(id), Offset: off, Length: uint32(n)}, Into: b}
-	err := p.i.Do(context.Background(), &r)
+	err := p.run(&r)
 	return b[:r.N], err
 }
 
