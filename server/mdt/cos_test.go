@@ -295,7 +295,7 @@ func TestIndependentOperationsForceNothing(t *testing.T) {
 		{"open to read what another changed", chmodF, func(s *sharers) error { return s.open(s.b, s.f, 0) }, false},
 		{"lookup, getattr and listing of what another made", create, func(s *sharers) error { return s.look(s.b, "new") }, false},
 		{"one's own", create, func(s *sharers) error {
-			for _, err := range []error{s.open(s.a, s.named(s.d, "new"), posix.OWronly), s.unlink(s.a, s.d, "new"), s.create(s.a, s.d, "new"),
+			for _, err := range []error{s.open(s.a, s.named(s.d, "new"), posix.ORdonly), s.unlink(s.a, s.d, "new"), s.create(s.a, s.d, "new"),
 				s.create(s.a, s.sub, "x"), s.unlink(s.a, s.sub, "x"), s.rmdir(s.a, s.d, "sub")} {
 				if err != nil {
 					return err

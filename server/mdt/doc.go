@@ -12,7 +12,8 @@
 //   - quota reservation: room under an owner's limits that is set aside for a holder's deferred changes, or for a file's buffered writes.
 //   - hot folder: one whose entries another client has just changed; they are not worth a lock.
 //
-// Invariant: while a client is a writer of a file, its size_valid is cleared, on disk too once fsync has returned.
+// Invariant: while a client is a writer of a file, its size_valid is cleared. That is on disk too once fsync has returned, and at once if
+// the file has objects and commit on share is on.
 //
 // Invariant: a FID is used once: an operation claims it in memory, and its transaction records it.
 //

@@ -67,6 +67,10 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 	}
 	// What the size was worth before this open: a writer that knows it need not ask the OSTs.
 	known := n.SizeValid || flags&posix.OTrunc != 0
+	commit := (*request).commitGranted
+	if changes && q.writerAwaitsCommit(n) {
+		commit = (*request).commitNewWriter
+	}
 	if n.IsFile() && changes {
 		q.op.Txn.OpenForWrite(n, flags&posix.OTrunc != 0)
 	}
@@ -92,7 +96,7 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 		_ = q.sendData(n, 0, int(size)) // Without bytes the client reads them, and hears of the error: a damaged file can still be written anew.
 	}
 	q.grants.revalidate(n)
-	if err := q.commitGranted(r); err != nil {
+	if err := commit(q, r); err != nil {
 		q.h.dropOpen(q.xs, f, id)
 		return err
 	}

@@ -91,6 +91,10 @@ func (q *request) publishAttrs(n *record.Inode, a *attr.Attr, valid attr.Valid) 
 	if err := q.op.BeginAfter(q.ctx(), n.Own); err != nil {
 		return err
 	}
+	commit := (*request).commitGranted
+	if valid.Has(attr.ValidSize) && q.writerAwaitsCommit(n) {
+		commit = (*request).commitNewWriter
+	}
 	if err := q.op.Txn.SetAttr(n, a, valid); err != nil {
 		return err
 	}
@@ -102,7 +106,7 @@ func (q *request) publishAttrs(n *record.Inode, a *attr.Attr, valid attr.Valid) 
 	if valid.Has(attr.ValidSize) {
 		q.guard.ticket(r, n.FID, permit.Write)
 	}
-	return q.commitGranted(r)
+	return commit(q, r)
 }
 
 // setattrBits is what a change of attributes locks of any inode.
