@@ -23,6 +23,8 @@ const (
 	rewalkEvery = 10 * time.Minute
 	// recentWriters is how many files are remembered that have got mirrors while room was scarce.
 	recentWriters = 16
+	// watchTime is longer than a client's pause before it asks again for a component.
+	watchTime = time.Minute
 )
 
 // roomLevel says how urgent coding is for an OST.
@@ -185,7 +187,7 @@ func (k *coder) codingLags(f fid.FID, c *layout.Component) bool {
 	recent := slices.Clone(q.recent)
 	q.mu.Unlock()
 	for _, written := range recent { // Nothing announces that a writer has left, or has gone on to the next component.
-		h.consider(written, nil)
+		h.consider(written, func(j *job) { j.watchedUntil = time.Now().Add(watchTime) })
 	}
 	return q.walking.Load() || k.codingJobs() > 0
 }

@@ -87,6 +87,9 @@ type job struct {
 	heldBack  []uint32
 	// snapshots are those for which heldBack was found.
 	snapshots snapshotSet
+	// watchedUntil is how long the job lasts for heldBack alone. A writer that waits for coding would otherwise queue the same
+	// fruitless step with each of its requests, and wait for that.
+	watchedUntil time.Time
 
 	// A job is busy, or in a lane, or among Healer.waiting. Whoever has made it busy looks at the file again if it is dirty by the end.
 	busy, dirty bool
@@ -185,6 +188,8 @@ func (h *Healer) reviewLocked(j *job) {
 func (j *job) choose(x situation, p plan, now time.Time) (_ lane, due time.Time) {
 	if j.move != nil || j.thaw != nil && now.Before(j.thaw.until) { // Its writers have yet to hear of a failure.
 		due = now.Add(idleTick)
+	} else if len(j.heldBack) > 0 && now.Before(j.watchedUntil) {
+		due = j.watchedUntil
 	}
 	for s := range stepCount {
 		if !p.needs[s] {
