@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/ost"
@@ -103,7 +104,8 @@ func (r *round) spliced(ctx context.Context) error {
 				return err
 			}
 			version, mtime, err := ost.DecodeLastChange(v)
-			s.Spliced = err == nil && s.Changed(o, version, mtime)
+			written, _ := ofd.DecodeWrittenVersion(v) // It fails as the call above does.
+			s.Spliced = err == nil && s.Changed(o, version, written, mtime)
 		}
 		if !s.Spliced {
 			return nil

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
@@ -17,6 +16,7 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 	"golang.org/x/sync/errgroup"
@@ -24,7 +24,7 @@ import (
 
 // objectStates is a Pool that can tell when objects were changed; osp.Set is one.
 type objectStates interface {
-	ObjectState(ctx context.Context, st layout.Stripe) (version uint64, mtime attr.Time, err error)
+	LastChange(ctx context.Context, st layout.Stripe) (osp.LastChange, error)
 }
 
 // suspects asks the OSTs which of the files that a restore has left in doubt are spliced: see record.Suspect. The record of a
@@ -137,12 +137,12 @@ func (s *suspects) decide(ctx context.Context, f fid.FID, r *record.Suspect, awa
 			continue
 		}
 		limited, cancel := context.WithTimeout(ctx, askTime)
-		version, mtime, err := s.osts.ObjectState(limited, o.Stripe)
+		last, err := s.osts.LastChange(limited, o.Stripe)
 		cancel()
 		if err != nil && status.Of(err) != status.IO { // That is of one damaged object.
 			away.Store(o.OST, true)
 		}
-		spliced = err == nil && r.Changed(o, version, mtime)
+		spliced = err == nil && r.Changed(o, last.Version, last.Written, last.Mtime)
 		answered = answered && (err == nil || !s.mayList(f, o.Stripe))
 	}
 	if !spliced && !answered {

@@ -78,15 +78,29 @@ func (o *OSP) glimpse(ctx context.Context, st layout.Stripe) (*wirepb.ObjectRepl
 // ObjectState returns an object's data version and mtime, with what clients have written to it; both are zero if it does not exist. It
 // fails at once with kind NotConnected while the OST is down.
 func (s *Set) ObjectState(ctx context.Context, st layout.Stripe) (version uint64, mtime attr.Time, err error) {
+	last, err := s.LastChange(ctx, st)
+	return last.Version, last.Mtime, err
+}
+
+// LastChange describes the last change of an object's data.
+type LastChange struct {
+	// Version is the data version. Written is that of the last change by a client, and lower if the healer has changed the object since.
+	Version, Written uint64
+	Mtime            attr.Time
+}
+
+// LastChange is ObjectState with the version of the last change by a client.
+func (s *Set) LastChange(ctx context.Context, st layout.Stripe) (LastChange, error) {
 	o := s.find(st.OST)
 	if o == nil || !o.up.Load() {
-		return 0, mtime, status.Errorf(status.NotConnected, "%s is not connected", TargetName(s.o.FSName, st.OST))
+		return LastChange{}, status.Errorf(status.NotConnected, "%s is not connected", TargetName(s.o.FSName, st.OST))
 	}
 	r, err := o.glimpse(ctx, st)
 	if status.Of(err) == status.NotExist {
-		return 0, mtime, nil
+		return LastChange{}, nil
 	}
-	return r.DataVersion, attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}, err
+	mtime := attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}
+	return LastChange{Version: r.DataVersion, Written: r.DataVersion - r.HealedSince, Mtime: mtime}, err
 }
 
 // Marks makes the OSTs commit, and returns for each one that has done so before ctx ends a number that is at least the data version of

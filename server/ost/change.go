@@ -22,6 +22,7 @@ import (
 func (o *OST) changeUnderLock(e *env.Env, x *target.Export, c *rpc.Call, w wanted, ch ofd.Change) error {
 	ch.ID = w.id
 	ch.Replay = uint64(replayOf(c))
+	ch.ByHealer = !peerOf(x).isMount()
 	if ch.Replay == 0 {
 		if err := o.lock(c.Context(), e, x, w); err != nil {
 			return err

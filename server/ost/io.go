@@ -141,7 +141,7 @@ func (o *OST) serveWrite(e *env.Env, x *target.Export, c *rpc.Call) error {
 	m.Uid, m.Gid, m.Project = sc.charged(policy, m.Uid, m.Gid, m.Project)
 	m.QuotaCheck = m.QuotaCheck || m.GrantUsed == 0 && policy.Squashes() // It was not gathered, so its writer still waits.
 	if replayOf(c) != 0 {
-		return o.replayWrite(e, c, id)
+		return o.replayWrite(e, x, c, id)
 	}
 	if _, err := o.rates.await(e, x, c, len(c.Bulk)); err != nil {
 		return err
@@ -186,9 +186,9 @@ func (o *OST) write(e *env.Env, x *target.Export, c *rpc.Call, id fid.ObjectID) 
 	o.stats.pending.Add(int64(len(c.Bulk)))
 	defer o.stats.pending.Add(-int64(len(c.Bulk)))
 	grant := o.space.topUp(g, m.GrantWant, o.o.GrantMax)
-	err := o.store(e, c, id, grant)
+	err := o.store(e, x, c, id, grant)
 	if o.reclaimer.shouldRetry(e, c, size, err) {
-		err = o.store(e, c, id, grant)
+		err = o.store(e, x, c, id, grant)
 	}
 	if err != nil {
 		return err
@@ -198,7 +198,7 @@ func (o *OST) write(e *env.Env, x *target.Export, c *rpc.Call, id fid.ObjectID) 
 }
 
 // store puts a write into its object and replies to it, with so much new grant.
-func (o *OST) store(e *env.Env, c *rpc.Call, id fid.ObjectID, grant uint64) error {
+func (o *OST) store(e *env.Env, x *target.Export, c *rpc.Call, id fid.ObjectID, grant uint64) error {
 	sc := scratchOf(e)
 	m := &sc.write
 	start := time.Now()
@@ -214,6 +214,7 @@ func (o *OST) store(e *env.Env, c *rpc.Call, id fid.ObjectID, grant uint64) erro
 		Owner:    ownerOf(m.Object, m.Uid, m.Gid, m.Project),
 		Mtime:    attr.Time{Sec: m.MtimeSec, Nsec: m.MtimeNsec},
 		Replay:   uint64(replayOf(c)),
+		ByHealer: !peerOf(x).isMount(),
 	})
 	replyToChange(e, c, result).Grant = grant
 	if err != nil || result.Transno == 0 {
@@ -271,37 +272,40 @@ func (o *OST) serveGlimpse(e *env.Env, x *target.Export, c *rpc.Call) error {
 	r.Exists, r.Size, r.Blocks, r.BlocksAt = true, v.Size, v.Blocks, v.BlocksAt
 	t := time.Unix(0, v.Mtime)
 	r.MtimeSec, r.MtimeNsec = t.Unix(), uint32(t.Nanosecond())
-	if m.Version {
-		r.DataVersion, err = o.versionFor(c.Context(), e, x, id)
+	if !m.Version {
+		return nil
 	}
+	a, err := o.versionFor(c.Context(), e, x, id)
+	r.DataVersion = a.DataVersion
+	r.HealedSince = a.DataVersion - a.WrittenVersion
 	return err
 }
 
-// versionFor is the data version that a peer hears. A client may ask under a lock of its own. An MDT gets none, and asks because it is about to
+// versionFor has the data version that a peer hears. A client may ask under a lock of its own. An MDT gets none, and asks because it is about to
 // give the object to another file: so what clients have written and not sent yet is written back before, under a local one.
-func (o *OST) versionFor(ctx context.Context, e *env.Env, x *target.Export, id fid.ObjectID) (uint64, error) {
-	if peerOf(x).locks != nil {
+func (o *OST) versionFor(ctx context.Context, e *env.Env, x *target.Export, id fid.ObjectID) (ofd.Attr, error) {
+	if peerOf(x).isMount() {
 		return o.dataVersion(e, id)
 	}
 	if err := o.lock(ctx, e, x, wanted{id: id, ext: extent.Extent{End: extent.EOF}}); err != nil {
-		return 0, err
+		return ofd.Attr{}, err
 	}
 	defer o.unlock(e)
 	return o.dataVersion(e, id)
 }
 
-// dataVersion is the number of the newest change of an object's data: of a replay, the one of then. It is kept with the record, so that it stays
+// dataVersion has the number of the newest change of an object's data: of a replay, the one of then. It is kept with the record, so that it stays
 // the same until the next change, whatever starts and stops meanwhile. 0 is an object that was never written, or is not there.
-func (o *OST) dataVersion(e *env.Env, id fid.ObjectID) (uint64, error) {
+func (o *OST) dataVersion(e *env.Env, id fid.ObjectID) (ofd.Attr, error) {
 	ob, err := o.versions.open(e, id)
 	if errors.Is(err, status.NotExist) {
-		return 0, nil
+		return ofd.Attr{}, nil
 	}
 	if err != nil {
-		return 0, err
+		return ofd.Attr{}, err
 	}
 	defer ob.close()
-	return ob.attr().DataVersion, nil
+	return ob.attr(), nil
 }
 
 func (o *OST) serveSeek(e *env.Env, x *target.Export, c *rpc.Call) error {

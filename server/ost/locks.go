@@ -47,6 +47,8 @@ type peer struct {
 
 func peerOf(x *target.Export) *peer { return x.State.(*peer) }
 
+func (p *peer) isMount() bool { return p.locks != nil }
+
 // openLocks makes the namespace, empty.
 func (o *OST) openLocks() {
 	l := o.o.Locks

@@ -5,6 +5,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/target"
 )
 
 // Replays of writes, punches and the like run in the order of their numbers of then, whoever sends them, before anything else of a
@@ -20,8 +21,8 @@ func replayOf(c *rpc.Call) wire.Transno {
 }
 
 // replayWrite repeats a write. It needs no grant and may use what is kept free: an earlier start has taken it.
-func (o *OST) replayWrite(e *env.Env, c *rpc.Call, id fid.ObjectID) error {
-	if err := o.store(e, c, id, 0); err != nil {
+func (o *OST) replayWrite(e *env.Env, x *target.Export, c *rpc.Call, id fid.ObjectID) error {
+	if err := o.store(e, x, c, id, 0); err != nil {
 		return err
 	}
 	return o.updateLVB(e, id, false)

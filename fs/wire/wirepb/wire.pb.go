@@ -12318,7 +12318,9 @@ type ObjectReply struct {
 	// blocks_at orders answers about blocks, as in LVB.
 	BlocksAt uint64 `protobuf:"varint,11,opt,name=blocks_at,json=blocksAt,proto3" json:"blocks_at,omitempty"`
 	// data_version answers GLIMPSE: another number after each change of the object's data.
-	DataVersion   uint64 `protobuf:"varint,12,opt,name=data_version,json=dataVersion,proto3" json:"data_version,omitempty"`
+	DataVersion uint64 `protobuf:"varint,12,opt,name=data_version,json=dataVersion,proto3" json:"data_version,omitempty"`
+	// healed_since is how far the healer's changes have moved data_version since the last change by a client.
+	HealedSince   uint64 `protobuf:"varint,13,opt,name=healed_since,json=healedSince,proto3" json:"healed_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12433,6 +12435,13 @@ func (x *ObjectReply) GetBlocksAt() uint64 {
 func (x *ObjectReply) GetDataVersion() uint64 {
 	if x != nil {
 		return x.DataVersion
+	}
+	return 0
+}
+
+func (x *ObjectReply) GetHealedSince() uint64 {
+	if x != nil {
+		return x.HealedSince
 	}
 	return 0
 }
@@ -17065,7 +17074,7 @@ const file_wire_proto_rawDesc = "" +
 	"\vquota_again\x18\x0f \x01(\bR\n" +
 	"quotaAgain\x12\x12\n" +
 	"\x04runs\x18\x10 \x01(\fR\x04runs\x12\x12\n" +
-	"\x04lock\x18\x1e \x01(\x06R\x04lock\"\xd1\x02\n" +
+	"\x04lock\x18\x1e \x01(\x06R\x04lock\"\xf4\x02\n" +
 	"\vObjectReply\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\x12\x1b\n" +
@@ -17082,7 +17091,8 @@ const file_wire_proto_rawDesc = "" +
 	" \x01(\x04R\n" +
 	"quotaEpoch\x12\x1b\n" +
 	"\tblocks_at\x18\v \x01(\x04R\bblocksAt\x12!\n" +
-	"\fdata_version\x18\f \x01(\x04R\vdataVersion\"\xe9\x01\n" +
+	"\fdata_version\x18\f \x01(\x04R\vdataVersion\x12!\n" +
+	"\fhealed_since\x18\r \x01(\x04R\vhealedSince\"\xe9\x01\n" +
 	"\fPunchRequest\x12+\n" +
 	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x10\n" +

@@ -10577,6 +10577,11 @@ func (m *ObjectReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.HealedSince != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.HealedSince))
+		i--
+		dAtA[i] = 0x68
+	}
 	if m.DataVersion != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DataVersion))
 		i--
@@ -22503,6 +22508,9 @@ func (m *ObjectReply) SizeVT() (n int) {
 	}
 	if m.DataVersion != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.DataVersion))
+	}
+	if m.HealedSince != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.HealedSince))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -51134,6 +51142,25 @@ func (m *ObjectReply) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.DataVersion |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field HealedSince", wireType)
+			}
+			m.HealedSince = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.HealedSince |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -24,7 +24,9 @@ type Attr struct {
 	// file's objects, where a late look at one object must not outweigh a missed change of another.
 	BlocksAt uint64
 	// DataVersion is the transno of the newest change of the data, or 0. A replay or a restart does not change it.
-	DataVersion         uint64
+	DataVersion uint64
+	// WrittenVersion is DataVersion without the healer's changes, which only make an object what it should have been.
+	WrittenVersion      uint64
 	Mtime, Atime, Ctime attr.Time
 	Owner               Owner
 	// Placement is what RaiseFence has stored, or empty.
@@ -53,7 +55,7 @@ func (s *Objects) attrLocked(ob *Object) Attr {
 		Size:        ob.Size(),
 		Blocks:      ob.blocks,
 		BlocksAt:    cmp.Or(ob.transno, max(r.upTo, s.transnos.start)),
-		DataVersion: max(r.upTo, ob.version),
+		DataVersion: ob.dataVersionLocked(),
 		Mtime:       r.mtime,
 		Atime:       r.atime,
 		Ctime:       r.ctime,
@@ -64,8 +66,12 @@ func (s *Objects) attrLocked(ob *Object) Attr {
 		FileMissing: !ob.hasFile(),
 		Remade:      r.isRemade(),
 		Outdated:    r.outdated,
+
+		WrittenVersion: r.writtenVersion(ob.dataVersionLocked()),
 	}
 }
+
+func (ob *Object) dataVersionLocked() uint64 { return max(ob.rec.upTo, ob.version) }
 
 // lockKnown takes ob.mu once the object's state is in memory. It opens no file for an object that is known already. If
 // the object does not exist, or there is an error, it returns false and holds nothing.

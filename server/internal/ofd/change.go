@@ -42,8 +42,9 @@ type Change struct {
 	// Owner counts if the object has none yet. Its IDs count only if the change allocates space.
 	Owner Owner
 	Mtime attr.Time
-	// Replay is as in Write.
-	Replay uint64
+	// Replay and ByHealer are as in Write.
+	Replay   uint64
+	ByHealer bool
 	// Outdated says that the change is meant for an outdated object, and is refused for any other.
 	Outdated bool
 	// Reserved says that the sender has announced the change to the Preserver.
@@ -125,6 +126,7 @@ func (w *Writer) Change(ctx context.Context, e *env.Env, c *Change) (Result, err
 
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
+	ob.rec.noteAuthor(c.ByHealer, ob.dataVersionLocked())
 	if changeErr == nil {
 		ob.rec.touch(c.Mtime)
 	}

@@ -112,7 +112,11 @@ func (ob *Object) putRecordLocked(tx *store.Tx, e *env.Env) {
 	}
 	v := e.Alloc(ob.rec.encodedSize())
 	ob.rec.put(v)
-	tx.Put(TableObjects, objectKey(e, ob.id), v, recordStampAt)
+	if ob.rec.healed {
+		tx.Put(TableObjects, objectKey(e, ob.id), v)
+	} else {
+		tx.Put(TableObjects, objectKey(e, ob.id), v, recordStampAt)
+	}
 	ob.saved = ob.rec.charge
 	ob.recorded = true
 	ob.unreadable = false

@@ -18,6 +18,7 @@ type record struct {
 	fence   uint32 // the layout fence
 	version uint64 // of the MDT's last change of owner
 	upTo    uint64 // changes up to this transno are on disk
+	written uint64 // with healed, the transno of the last change by a client
 	size    uint64 // as of the checksums that were published with it
 	host    uint64 // the host's blocks of the file then, or hostUnknown
 
@@ -26,6 +27,7 @@ type record struct {
 	unsure      bool // the file is gone, maybe by a destroy that the tables have missed
 	adopted     bool // the record was made in the place of a lost one
 	outdated    bool // see outdated.go
+	healed      bool // the last change was the healer's
 
 	lost         extent.Extent // bytes that the file once lacked; a segment without a record is lost there
 	lostFile     bool          // lost stems from the loss of the whole file
@@ -73,7 +75,7 @@ func (r *record) isRemade() bool { return r.adopted && r.lostFile && r.upTo == 0
 // A record is a value of TableObjects. Its key is group (4 bytes) and id (8). Both are big-endian. Version 3:
 //
 //	  0  1  version
-//	  1  1  flags: 1 owned, 2 ahead, 4 unsure, 8 lostFile, 16 adopted, 32 unverifiable, 64 outdated
+//	  1  1  flags: 1 owned, 2 ahead, 4 unsure, 8 lostFile, 16 adopted, 32 unverifiable, 64 outdated, 128 healed
 //	  2  2  0
 //	  4  4  uid
 //	  8  4  gid
@@ -91,7 +93,7 @@ func (r *record) isRemade() bool { return r.adopted && r.lostFile && r.upTo == 0
 //	 92  4  atime nanoseconds
 //	 96  4  ctime nanoseconds
 //	100  4  layout fence, 0 for none
-//	104  8  the store's transno of the commit that wrote it, stamped by the store
+//	104  8  the store's transno of the commit that wrote it, stamped by the store. With healed, that of the last change by a client
 //	112  8  the transno up to which all changes of the object are on disk; not in version 1
 //	120  8  the host's blocks of the file, all ones if it was being changed; not before version 3
 //	128 16  start and end of the lost bytes, only if there are some or more follows
@@ -112,6 +114,7 @@ const (
 	recordAdopted
 	recordUnverifiable
 	recordOutdated
+	recordHealed
 )
 
 // recordSizes are the least lengths of the versions.
@@ -136,6 +139,7 @@ func (r *record) flags() (flags byte) {
 	set(recordUnsure, r.unsure)
 	set(recordAdopted, r.adopted)
 	set(recordOutdated, r.outdated)
+	set(recordHealed, r.healed)
 	if !r.lost.Empty() {
 		set(recordLostFile, r.lostFile)
 		set(recordUnverifiable, r.unverifiable)
@@ -166,6 +170,7 @@ func (r *record) put(b []byte) {
 	be.PutUint32(b[92:], r.atime.Nsec)
 	be.PutUint32(b[96:], r.ctime.Nsec)
 	be.PutUint32(b[100:], r.fence)
+	be.PutUint64(b[recordStampAt:], r.written)
 	be.PutUint64(b[112:], r.upTo)
 	be.PutUint64(b[120:], r.host)
 	if !r.lost.Empty() {
@@ -217,6 +222,10 @@ func (r *record) parse(b []byte) error {
 	r.unsure = flags&recordUnsure != 0
 	r.adopted = flags&recordAdopted != 0
 	r.outdated = flags&recordOutdated != 0
+	r.healed = flags&recordHealed != 0
+	if r.healed {
+		r.written = be.Uint64(b[recordStampAt:])
+	}
 	if gap := extentAt(b, recordSize); !gap.Empty() {
 		r.lost = gap
 		r.lostFile = flags&recordLostFile != 0
@@ -261,6 +270,27 @@ func DecodeLastChange(v []byte) (version uint64, mtime attr.Time, err error) {
 	var r record
 	err = r.parse(v)
 	return r.upTo, r.mtime, err
+}
+
+// DecodeWrittenVersion reads Attr.WrittenVersion from a value of TableObjects.
+func DecodeWrittenVersion(v []byte) (uint64, error) {
+	var r record
+	err := r.parse(v)
+	return r.writtenVersion(r.upTo), err
+}
+
+// writtenVersion is Attr.WrittenVersion of an object with a data version.
+func (r *record) writtenVersion(dataVersion uint64) uint64 {
+	if r.healed {
+		return r.written
+	}
+	return dataVersion
+}
+
+// noteAuthor comes before a change gets its transno. dataVersion is the object's until then.
+func (r *record) noteAuthor(isHealer bool, dataVersion uint64) {
+	r.written = r.writtenVersion(dataVersion)
+	r.healed = isHealer
 }
 
 // adoptFile notes the object's file and stripe, unless they are known.

@@ -49,6 +49,8 @@ type Write struct {
 	Mtime attr.Time
 	// Replay is the transno that the change had in an earlier start, or 0 for a new change.
 	Replay uint64
+	// ByHealer says that no client asks for the change: see Attr.WrittenVersion.
+	ByHealer bool
 }
 
 // Result is the outcome of a change.
@@ -87,6 +89,7 @@ func (w *Writer) Write(ctx context.Context, e *env.Env, req *Write) (Result, err
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
 	w.accounting.adoptLocked(ob, req.Owner)
+	ob.rec.noteAuthor(req.ByHealer, ob.dataVersionLocked())
 	fileSize, hostBlocks, statErr := ob.file.Stat() // Under ob.mu, so that no older count replaces a newer one.
 	if statErr == nil {
 		w.accounting.recountLocked(ob, fileSize, hostBlocks)

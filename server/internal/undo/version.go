@@ -96,7 +96,8 @@ func (v *Version) check() error {
 func (v *Version) Attr() ofd.Attr {
 	h := &v.header
 	return ofd.Attr{
-		Size: h.size, Blocks: h.blocks, BlocksAt: h.transno, DataVersion: h.transno, Mtime: h.mtime, Ctime: h.mtime,
+		Size: h.size, Blocks: h.blocks, BlocksAt: h.transno, DataVersion: h.transno, WrittenVersion: h.transno,
+		Mtime: h.mtime, Ctime: h.mtime,
 		Owner: v.p.live.Owner,
 	}
 }

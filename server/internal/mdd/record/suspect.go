@@ -60,12 +60,18 @@ func NewSuspect(n *Inode, marks Marks, made time.Time) (s Suspect, ok bool) {
 	return s, len(s.Objects) > 0
 }
 
-// Changed reports whether object o, which has this data version and mtime on its OST now, may have changed since the MDT's state.
-func (s *Suspect) Changed(o MarkedObject, version uint64, mtime attr.Time) bool {
-	if o.Mark != 0 {
-		return version > o.Mark
+// Changed reports whether the contents of object o may have changed since the MDT's state. On its OST it now has a data version, the
+// version of the last change by a client, and an mtime.
+func (s *Suspect) Changed(o MarkedObject, version, written uint64, mtime attr.Time) bool {
+	switch {
+	case o.Mark == 0:
+		return mtime != s.Mtime && mtime.Compare(s.DoubtfulAfter) > 0
+	case written > o.Mark:
+		return true
+	case version > o.Mark: // Only the healer has changed it. If that has brought a later write from another copy, the mtime came along.
+		return mtime.Compare(s.Mtime.Later(s.DoubtfulAfter)) > 0
 	}
-	return mtime != s.Mtime && mtime.Compare(s.DoubtfulAfter) > 0
+	return false
 }
 
 // Encode returns the value of the suspect's record.
