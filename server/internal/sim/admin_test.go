@@ -108,7 +108,6 @@ func (r *run) backUp() func() {
 		job := admin.Job{Kind: admin.BackupJob, Target: mdtName}
 		r.succeed("backup", r.mds().execute(job, admin.Command{Verb: admin.Backup, File: r.backup}).Err)
 		r.model.Backup()
-		r.damagedSinceBackup = false
 	}
 }
 

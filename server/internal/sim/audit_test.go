@@ -14,7 +14,6 @@ import (
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/internal/snapshots"
-	"github.com/strakefs/strake/server/check"
 	"github.com/strakefs/strake/server/internal/sim/model"
 )
 
@@ -43,7 +42,6 @@ func (r *run) checkFile(m *mount, at string, i *model.Inode) bool {
 	defer r.bounded("reading " + at)()
 	data, err := m.readFile(background, at)
 	if err != nil {
-		r.enterPlace(at)
 		r.fail(unreadable, "%v: %s (%s) survives %d failures, and has met %v: %v", m, at, i.ID, i.Survives, r.model.Failures(), err)
 	}
 	r.checkBytes(m, at, i, data)
@@ -69,18 +67,10 @@ func (r *run) checkBytes(m *mount, at string, i *model.Inode, data []byte) {
 	if mismatch == nil || i.Trust == model.Unspecified {
 		return
 	}
-	r.enterPlace(at)
 	if mismatch.Zeros {
 		r.fail(wrongZeros, "%v: %s (%s): %v", m, at, i.ID, mismatch)
 	}
 	r.fail(wrongBytes, "%v: %s (%s): %v", m, at, i.ID, mismatch)
-}
-
-// enterPlace notes whether the path of a violation lies in a snapshot.
-func (r *run) enterPlace(at string) {
-	if strings.HasPrefix(at, snapshotsDir) {
-		r.enter(ofSnapshot)
-	}
 }
 
 // checkTree compares the names and attributes below a directory, and reads the files that must be readable.
@@ -93,7 +83,6 @@ func (r *run) checkTree(m *mount, top string, want model.Tree) {
 	slices.Sort(got)
 	paths := slices.Sorted(maps.Keys(want))
 	if !slices.Equal(got, paths) {
-		r.enterPlace(top)
 		r.fail(wrongNames, "%v: /%s has %q, want %q", m, top, got, paths)
 	}
 	for _, at := range paths {
@@ -119,7 +108,6 @@ func (r *run) checkAttributes(m *mount, at string, i *model.Inode, links int) {
 		same = same && int(a.Nlink) == links && i.Content.AllowsSize(int(a.Size))
 	}
 	if !same {
-		r.enterPlace(at)
 		r.fail(wrongAttributes, "%v: %s has mode %o, owner %d, %d links and %d bytes; want %o, %d, %d and %d",
 			m, at, mode, a.UID, a.Nlink, a.Size, i.Mode, i.Owner, links, i.Content.Size())
 	}
@@ -237,13 +225,8 @@ func (r *run) finish() {
 }
 
 func (r *run) checkIsClean() {
-	left := r.check(r.mounts[0], false)
-	if slices.ContainsFunc(left, func(f check.Finding) bool { return f.Kind != check.KindSize }) {
+	if left := r.check(r.mounts[0], false); len(left) > 0 {
 		r.fail(checkFinds, "%+v", left)
-	}
-	if len(left) > 0 {
-		r.failUnlessKnown(staleSize, "%+v", left)
-		r.repair()
 	}
 }
 

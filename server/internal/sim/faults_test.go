@@ -134,7 +134,6 @@ func (r *run) fillDisk() func() {
 	}
 	return func() {
 		r.checkTrash()
-		r.enter(withFullDisk)
 		r.model.Fail(h.name, model.Full)
 		r.fill(h.oss, h.ost)
 		time.Sleep(quietTime)
@@ -159,18 +158,20 @@ func (r *run) rot() func() {
 	if r.anyOSTOut() || !r.mayFailAgain() {
 		return nil
 	}
-	return func() {
-		// A recovery takes the bytes of a write that was not committed as they are, so damage in them cannot be found.
-		r.syncMounts()
-		time.Sleep(quietTime)
-		r.trouble[h] |= rotten
-		r.model.Fail(h.name, model.Destructive)
-		for range oneOf(r, 1, 5) {
-			synctest.Wait()
-			file, err := h.oss.running.disk.Rot(r.random)
-			r.must(err)
-			r.note("FAULT: a bit flips on %s, in %s", h.ost, file)
-		}
+	return func() { r.rotOST(h, oneOf(r, 1, 5)) }
+}
+
+func (r *run) rotOST(h *host, bits int) {
+	// A recovery takes the bytes of a write that was not committed as they are, so damage in them cannot be found.
+	r.syncMounts()
+	time.Sleep(quietTime)
+	r.trouble[h] |= rotten
+	r.model.Fail(h.name, model.Destructive)
+	for range bits {
+		synctest.Wait()
+		file, err := h.oss.running.disk.Rot(r.random)
+		r.must(err)
+		r.note("FAULT: a bit flips on %s, in %s", h.ost, file)
 	}
 }
 
@@ -210,8 +211,8 @@ func (r *run) rollBackTo(h *host, image simdisk.Image) {
 	r.syncMounts()
 	time.Sleep(quietTime) // The manual names a rollback of the last seconds as one that may go unnoticed.
 	r.note("FAULT: the disk of %s is rolled back", h.ost)
-	r.enter(afterRollback)
 	r.trouble[h] |= rolledBack
+	r.mayHaveOrphans = true
 	r.model.Fail(h.name, model.Destructive)
 	r.stop(killed, h.oss)
 	h.oss.stored = image
@@ -392,7 +393,7 @@ func (r *run) blackOut() func() {
 		w := r.beginWrite(at, reached)
 		time.Sleep(r.upTo(4 * time.Second))
 		r.note("FAULT: power cut of all hosts")
-		r.enter(afterBlackout)
+		r.mayHaveOrphans = true
 		var services []*service
 		for _, h := range r.hosts {
 			services = append(services, h.services()...)

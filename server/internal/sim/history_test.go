@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
 	"runtime/pprof"
-	"slices"
 	"sync"
 	"time"
 )
@@ -39,7 +37,6 @@ const (
 	soundListed     violation = "a sound file is listed as damaged"
 	cloneServes     violation = "an old clone of an OST serves"
 	staysUndecided  violation = "whether files are spliced is never decided"
-	staleSize       violation = "the MDT trusts a size that the objects contradict"
 	snapshotsBlamed violation = "health reports damage until snapshots that are readable are destroyed"
 	quotaExceeded   violation = "a quota limit is exceeded"
 	neverHeals      violation = "the cluster does not heal"
@@ -54,19 +51,13 @@ const (
 	setUpFailed  violation = "the simulation has failed"
 )
 
-// circumstance is something that held when a run failed. Known faults are recognised by them.
-type circumstance string
-
 // result is how a run has ended.
 type result struct {
 	// Violation is empty if the run has passed.
-	Violation     violation
-	Text          string
-	Circumstances []circumstance
-	Steps         int
-	Elapsed       time.Duration // in virtual time
-	// KnownFaultsMet names the known faults that the run has met and gone on after.
-	KnownFaultsMet []string
+	Violation violation
+	Text      string
+	Steps     int
+	Elapsed   time.Duration // in virtual time
 	// Operations counts the steps by their names.
 	Operations map[string]int
 }
@@ -74,24 +65,13 @@ type result struct {
 // history prints what happens, and ends the run's process with its result. It is safe for concurrent use.
 type history struct {
 	began time.Time
-	// stopAt is trial.StopAt.
-	stopAt string
-	// beforeFailure enters the circumstances that only the cluster knows.
-	beforeFailure func()
 
-	mu            sync.Mutex
-	steps         int                   // guarded by mu
-	faultsMet     map[string]bool       // guarded by mu
-	operations    map[string]int        // guarded by mu
-	circumstances map[circumstance]bool // guarded by mu
+	mu         sync.Mutex
+	steps      int            // guarded by mu
+	operations map[string]int // guarded by mu
 }
 
-func newHistory(stopAt string) *history {
-	return &history{
-		began: time.Now(), stopAt: stopAt, beforeFailure: func() {},
-		faultsMet: map[string]bool{}, operations: map[string]int{}, circumstances: map[circumstance]bool{},
-	}
-}
+func newHistory() *history { return &history{began: time.Now(), operations: map[string]int{}} }
 
 func (h *history) elapsed() time.Duration { return time.Since(h.began) }
 
@@ -109,47 +89,12 @@ func (h *history) note(format string, args ...any) {
 	fmt.Printf("%s%3d %9.3fs  %s\n", historyPrefix, h.steps, h.elapsed().Seconds(), fmt.Sprintf(format, args...))
 }
 
-// enter notes a circumstance, until leaveAll.
-func (h *history) enter(c circumstance) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.circumstances[c] = true
-}
-
-func (h *history) leaveAll() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	clear(h.circumstances)
-}
-
-func (h *history) holds(c circumstance) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.circumstances[c]
-}
-
 // fail ends the run. It does not return.
 func (h *history) fail(v violation, format string, args ...any) {
-	h.beforeFailure()
 	if v == hang {
 		_ = pprof.Lookup("goroutine").WriteTo(os.Stdout, 1) // The result stands without it.
 	}
 	h.end(v, fmt.Sprintf(format, args...))
-}
-
-// failUnlessKnown is fail for a violation that leaves the model true. The run goes on after a known fault, which would else hide others.
-func (h *history) failUnlessKnown(v violation, format string, args ...any) {
-	h.mu.Lock()
-	known, isKnown := explain(h.resultLocked(v, ""))
-	goesOn := isKnown && known.name != h.stopAt
-	if goesOn {
-		h.faultsMet[known.name] = true
-	}
-	h.mu.Unlock()
-	if !goesOn {
-		h.fail(v, format, args...)
-	}
-	h.note("  KNOWN FAULT, "+known.name+": "+format, args...)
 }
 
 // must fails the run for an error of the simulation's own.
@@ -169,14 +114,7 @@ func (h *history) succeed(what string, err error) {
 // end exits the process, since the goroutines of killed servers need not end.
 func (h *history) end(v violation, text string) {
 	h.mu.Lock() // It is never unlocked, so that there is one result.
-	exitWith(h.resultLocked(v, text))
-}
-
-func (h *history) resultLocked(v violation, text string) result {
-	return result{
-		Violation: v, Text: text, Circumstances: slices.Sorted(maps.Keys(h.circumstances)),
-		Steps: h.steps, Elapsed: h.elapsed(), KnownFaultsMet: slices.Sorted(maps.Keys(h.faultsMet)), Operations: h.operations,
-	}
+	exitWith(result{Violation: v, Text: text, Steps: h.steps, Elapsed: h.elapsed(), Operations: h.operations})
 }
 
 func exitWith(v result) {

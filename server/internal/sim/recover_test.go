@@ -38,7 +38,6 @@ func (r *run) recoverStep() func() {
 // recover ends all faults, waits until the cluster has healed, and compares everything with the model.
 func (r *run) recover() {
 	r.note("RECOVERY from %v", r.model.Failures())
-	r.damagedSinceBackup = r.damagedSinceBackup || r.model.Has(model.Destructive)
 	r.endFaults()
 	for _, h := range r.hostsWith(diskLost) {
 		r.note("lctl deactivate -P %s", h.ost)
@@ -59,10 +58,11 @@ func (r *run) recover() {
 	clear(r.trouble)
 	r.awaitWhole()
 	r.audit()
-	r.leaveAll()
+	r.restored = false
+	r.mayHaveOrphans = false
 }
 
-func (r *run) mayHaveLostData() bool { return r.model.Has(model.Destructive) || r.holds(afterRestore) }
+func (r *run) mayHaveLostData() bool { return r.model.Has(model.Destructive) || r.restored }
 
 func (r *run) endFaults() {
 	if r.model.Has(model.Full | model.MDTFull) {
@@ -212,10 +212,7 @@ func (r *run) restore() func() {
 func (r *run) restoreWithout(lost, stopped []*host) {
 	r.syncMounts()
 	r.note("FAULT: the MDT is lost, and is restored from its backup")
-	r.enter(afterRestore)
-	if r.damagedSinceBackup {
-		r.enter(repairedSinceBackup)
-	}
+	r.restored = true
 	for _, h := range r.mdsHosts() {
 		r.stop(killed, h.mds)
 		h.mds = nil
@@ -268,7 +265,7 @@ func (r *run) resolveOrphans() {
 		return
 	}
 	// Objects lose their file only if the MDT has lost changes that nobody replays, or if an OST has gone back in time.
-	if !slices.ContainsFunc([]circumstance{afterRestore, afterBlackout, afterRollback}, r.holds) {
+	if !r.restored && !r.mayHaveOrphans {
 		r.fail(spaceKept, "objects have no file: %s", sentences(r.mds().health()))
 	}
 	// The MDT refuses to destroy an orphan that may be the last copy of a file.
@@ -411,8 +408,7 @@ func (r *run) checkLists(found losses) {
 		return len(missing)+len(sound) == 0 && !isGreen
 	})
 	if len(sound) > 0 {
-		r.failUnlessKnown(soundListed, "lfs find --damaged lists %q", sound)
-		r.succeed("lctl restored --accept-spliced", r.mds().setParam("mdt.*.spliced", "accept"))
+		r.fail(soundListed, "lfs find --damaged lists %q", sound)
 	}
 	if len(missing) > 0 || isGreen {
 		r.fail(lossNotListed, "of the unreadable files %v these are not listed: %q; health: %s", found.unreadable, missing, sentences(r.mds().health()))

@@ -113,8 +113,8 @@ type run struct {
 	ambush *ambush
 	// backup is the file of the model's backup.
 	backup string
-	// damagedSinceBackup says that an OST has rotted or was rolled back after the backup.
-	damagedSinceBackup bool
+	// Since the last recovery the MDT was restored; all hosts have lost power, or an OST was rolled back.
+	restored, mayHaveOrphans bool
 	// delayOutlasted says that rebuild_delay has been waited for, which costs as much as all other steps, and so is done once.
 	delayOutlasted bool
 }
@@ -135,8 +135,6 @@ type trial struct {
 	Seed uint64
 	// Only names the operations, instead of those that the seed would choose. A rare fault comes sooner among few.
 	Only []string
-	// StopAt names a known fault that ends the run, although the run could go on after it.
-	StopAt string
 	// Scenario, unless it is empty, names one to run instead of drawn steps.
 	Scenario string
 	// Dir gets the disks.
@@ -161,11 +159,10 @@ func simulate(t trial) {
 	}
 	r.model = model.New(r.shape.Trash)
 	r.cluster = &cluster{
-		history: newHistory(t.StopAt), dir: t.Dir, network: simnet.New(seed, r.shape.Latency),
+		history: newHistory(), dir: t.Dir, network: simnet.New(seed, r.shape.Latency),
 		diskLatency: r.shape.DiskLatency, random: rand.New(rand.NewPCG(seed, 0)),
 	}
 	r.note("seed %d: %+v", seed, r.shape)
-	r.beforeFailure = r.enterHealerState
 	r.setUp()
 	if isScripted {
 		r.beginStep(t.Scenario)

@@ -29,16 +29,14 @@ const (
 
 	// defaultSeeds is how many new seeds a run without -short takes.
 	defaultSeeds = 20
-	// runsOfKnownSeed is how often a seed may miss its known fault. A seed does not fix which OSTs the MDT chooses for a file.
-	runsOfKnownSeed = 10
 	// historyShown is how many of the last lines of its history a failure prints.
 	historyShown = 30
 )
 
-// shortSeeds run under -short. They are chosen for many kinds of steps, and not even a known fault may end them.
+// shortSeeds run under -short. They are chosen for many kinds of steps.
 func shortSeeds() []uint64 { return []uint64{124, 1232, 2257} }
 
-// TestSeeds runs seeds, each in a process of its own. A seed may fail only with a known fault.
+// TestSeeds runs seeds, each in a process of its own.
 func TestSeeds(t *testing.T) {
 	if text := os.Getenv(trialVariable); text != "" {
 		var own trial
@@ -62,69 +60,32 @@ func TestSeeds(t *testing.T) {
 			t.Parallel()
 			o := runTrial(t, trial{Seed: seed, Only: only})
 			outcomes[n] = o
-			switch known, isKnown := explain(o.result); {
-			case o.Violation == "":
-				t.Log(o.summary())
-			case !isKnown, slices.Equal(seeds, shortSeeds()):
-				t.Error(o.report(t))
-			case len(seeds) == 1:
-				t.Logf("%s\nThis is the known fault %q.", o.report(t), known.name)
-			default:
-				t.Logf("%s; it ends with the known fault %q", o.summary(), known.name)
+			if o.Violation != "" {
+				t.Fatal(o.report(t))
 			}
+			t.Log(o.summary())
 		})
 	}
 }
 
-// checkCoverage fails if known faults have ended most seeds early, or if an operation was never made that ONLY names, or that many seeds
-// should have made.
+// checkCoverage fails if an operation was never made that ONLY names, or that many seeds should have made.
 func checkCoverage(t *testing.T, outcomes []outcome, only []string) {
 	const manySeeds = 200
-	endedEarly, wentOn := 0, 0
 	made := map[string]int{}
 	for _, o := range outcomes {
-		if _, isKnown := explain(o.result); isKnown {
-			endedEarly++
-		} else if len(o.KnownFaultsMet) > 0 {
-			wentOn++
-		}
 		for name, count := range o.Operations {
 			made[name] += count
 		}
 	}
 	t.Logf("the steps were %v", made)
-	t.Logf("of %d seeds, %d have ended early at a known fault, and %d have met one and gone on", len(outcomes), endedEarly, wentOn)
-	if len(only) == 0 && endedEarly > 1 && 2*endedEarly >= len(outcomes) {
-		t.Error("known faults hide too much")
-	}
 	for _, op := range operations() {
 		switch {
-		case made[op.name] > 0:
-		case slices.Contains(only, op.name) && endedEarly < len(outcomes):
+		case made[op.name] > 0, t.Failed():
+		case slices.Contains(only, op.name):
 			t.Errorf("no seed has made the operation %q: name those that it needs too, as a restore needs a backup", op.name)
 		case len(only) == 0 && len(outcomes) >= manySeeds:
 			t.Errorf("no seed has made the operation %q", op.name)
 		}
-	}
-}
-
-// TestKnownFaults runs the seed of each known fault, which must still show it.
-func TestKnownFaults(t *testing.T) {
-	for _, k := range knownFaults() {
-		t.Run(k.name, func(t *testing.T) {
-			t.Parallel()
-			if k.seed == noSeed {
-				t.Skip("no seed is known")
-			}
-			var o outcome
-			for range runsOfKnownSeed {
-				if o = runTrial(t, trial{Seed: k.seed, Only: k.only, StopAt: k.name}); k.explains(o.result) {
-					t.Log(o.summary())
-					return
-				}
-			}
-			t.Errorf("want %q; if that fault is repaired, take it out of knownFaults\n%s", k.violation, o.report(t))
-		})
 	}
 }
 
@@ -282,12 +243,8 @@ func (o outcome) lines(prefix string) (lines []string) {
 }
 
 func (o outcome) summary() string {
-	text := fmt.Sprintf("seed %d: %d steps, %v of virtual time, %.1f s of processor time",
+	return fmt.Sprintf("seed %d: %d steps, %v of virtual time, %.1f s of processor time",
 		o.Seed, o.Steps, o.Elapsed.Round(time.Second), o.processor.Seconds())
-	if len(o.KnownFaultsMet) > 0 {
-		text += fmt.Sprintf("; it has met the known faults %q", o.KnownFaultsMet)
-	}
-	return text
 }
 
 // report is the result with a short history. It saves the whole output, which has the servers' logs too.
@@ -304,8 +261,8 @@ func (o outcome) report(t *testing.T) string {
 	if _, err := file.WriteString(o.output); err != nil {
 		t.Error(err)
 	}
-	return fmt.Sprintf("%s\n%s\nVIOLATION in seed %d: %s %q: %s\nThe whole history, with the logs: %s\nTo run it again: %s",
-		o.summary(), strings.Join(history, "\n"), o.Seed, o.Violation, o.Circumstances, o.Text, file.Name(), o.command())
+	return fmt.Sprintf("%s\n%s\nVIOLATION in seed %d: %s: %s\nThe whole history, with the logs: %s\nTo run it again: %s",
+		o.summary(), strings.Join(history, "\n"), o.Seed, o.Violation, o.Text, file.Name(), o.command())
 }
 
 // command runs a trial again.
