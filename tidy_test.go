@@ -39,7 +39,7 @@ var floors = map[string]place{
 	"internal/fusermount": {floor: 0}, "internal/crc32c": {floor: 0}, "internal/fair": {floor: 0},
 	"internal/limit": {floor: 1}, "server/internal/throttle": {floor: 1, beside: []string{"internal/limit"}},
 	"internal/account": {floor: 1}, "internal/alert": {floor: 1}, "internal/maintenance": {floor: 1},
-	"internal/longlock": {floor: 0}, "internal/simnet": {floor: 0}, "internal/simdisk": {floor: 0},
+	"internal/space": {floor: 0}, "internal/longlock": {floor: 0}, "internal/simnet": {floor: 0}, "internal/simdisk": {floor: 0},
 	// The model shares no code with the product: on floor 0 it can import none.
 	"server/internal/sim/model": {floor: 0}, "server/internal/sim": {floor: 7},
 	"internal/phrase": {floor: 0}, "internal/health": {floor: 5},
@@ -782,6 +782,57 @@ func TestOnlyKnownPlacesDestroyObjects(t *testing.T) {
 	for _, file := range slices.Sorted(maps.Keys(destroyers())) {
 		if !found[file] {
 			t.Errorf("%s destroys nothing: take it out of destroyers", file)
+		}
+	}
+}
+
+// roomDeciders are the files that decide something by a target's available bytes, each with what. All others ask a space.Account.
+func roomDeciders() map[string]string {
+	return map[string]string{
+		"internal/space/space.go":               "the levels at which the file system acts",
+		"server/trashspace.go":                  "how much of the trash to purge",
+		"server/ost/grant.go":                   "whether a write fits beside the grants; the trash gives way",
+		"server/ost/reclaim.go":                 "whether an allocation or the images of a truncate fit; the trash gives way",
+		"server/internal/undo/past.go":          "whether the images of a write fit; the trash gives way",
+		"server/internal/ofd/create.go":         "whether objects can be precreated",
+		"server/osp/choose.go":                  "which OSTs new files prefer",
+		"server/mdt/dataspace.go":               "whether new files keep bytes on the MDT",
+		"server/internal/mdd/changelog/trim.go": "how large the changelog may grow",
+		"server/internal/replica/tables.go":     "whether a replica is too full to lead",
+		"server/internal/replica/disk.go":       "how much of the log a replica keeps",
+		"server/report.go":                      "whether the MDT's state is full",
+		"store/boltdev/space.go":                "the reserve of a database; the MDT's trash gives way",
+		"store/boltdev/backup.go":               "whether a backup fits",
+		"store/boltdev/rebuild.go":              "whether a new database fits",
+		"store/boltdev/try.go":                  "whether a copy of the database fits",
+		"fs/client/statfs.go":                   "what df shows",
+	}
+}
+
+// roomReporters are the files that only pass that figure on, or serve tests.
+func roomReporters() []string {
+	return strings.Fields(`fs/client/targets.go fs/fusefs/fusefs.go fs/osc/ops.go internal/health/targets.go internal/health/view.go
+		server/forgetfs/request.go server/mdt/space.go server/mgs/register.go server/mgs/view.go
+		server/osp/osp.go server/osp/precreate.go server/osp/quota.go server/osp/set.go server/osp/space.go server/ost/handler.go
+		server/ost/stats.go store/account.go store/memdev/device.go store/storetest/objects.go`)
+}
+
+// TestOnlyKnownPlacesDecideOnRoom keeps a new rule about free space from overlooking the trash and the reserves.
+func TestOnlyKnownPlacesDecideOnRoom(t *testing.T) {
+	known := slices.AppendSeq(roomReporters(), maps.Keys(roomDeciders()))
+	found := map[string]bool{}
+	for _, dir := range []string{"fs", "internal", "server", "store"} {
+		for _, use := range matches(t, dir, `\.(Get)?(AvailBytes|Avail|Bavail)\b`) {
+			file, _, _ := strings.Cut(use, ":")
+			found[file] = true
+			if !slices.Contains(known, file) && !strings.HasPrefix(file, "fs/wire/wirepb/") {
+				t.Errorf("%s: ask a space.Account, or add the file to roomDeciders or roomReporters", use)
+			}
+		}
+	}
+	for _, file := range known {
+		if !found[file] {
+			t.Errorf("%s does not read available bytes: take it out of the lists", file)
 		}
 	}
 }

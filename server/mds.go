@@ -54,6 +54,7 @@ type mds struct {
 	journal     *rebuild.Journal
 	snapshots   *snapshot.Manager
 	rebalancing *admin.Runner
+	purgeable   trashSurvey
 	maintainer  *maintainer
 	leaving     leaving
 	finds       chan find // see foundDamage
@@ -138,7 +139,8 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 	m.mgs, err = mgs.Open(ctx, mgs.Options{FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Log: n.log, Guard: n.nodemaps.guard,
 		Revoked: m.authority.Revoked, Damaged: m.foundDamage, Replicas: n.group().Addresses,
 		Authorities: keys.Authorities, Permits: keys.Permits,
-		Lineage: m.lineage(), Reachable: m.reachable, CheckUnproven: m.checkUnproven, CheckMove: m.checkMove, Verdict: n.o.Verdict})
+		Lineage: m.lineage(), Reachable: m.reachable, CheckUnproven: m.checkUnproven, CheckMove: m.checkMove, Verdict: n.o.Verdict,
+		Purgeable: m.purgeable.onTarget})
 	if err != nil {
 		return err
 	}
@@ -197,6 +199,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 		Device: m.dev, Tables: osp.TablesAt(at.logs), Group: uint32(label.Index), FSName: label.FSName, Name: m.name,
 		Peer: m.name + " on " + n.server, UUID: newUUID(), Transport: n.net, Log: n.log, Stats: m.stats,
 		Starts: m.dev.Starts(), Alone: m.alone, Superseded: m.superseded, Reclaim: room.forOST, Proving: m.proving(),
+		Purgeable: m.purgeable.onOST,
 		Ask: func(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error {
 			return m.quota.Ask(ctx, ost, q, r)
 		},
@@ -233,6 +236,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 	m.quota.RecallBy(m.mdt.RecallPromises)
 	m.quota.FlushBy(m.mdt.FlushClients)
 	m.mdt.Trash().SetSpace(room)
+	m.purgeable.m = m
 	m.openHealer()
 	if err := m.openSnapshots(label.FSName); err != nil {
 		return err
@@ -256,6 +260,7 @@ func (m *mds) run() {
 	m.maintainer.load()
 	m.lifetime.scrubbing.Go(m.maintainer.expire)
 	m.objects.Configured()
+	m.lifetime.scrubbing.Go(func() { m.purgeable.run(m.lifetime.ctx) })
 	m.link.mgc.Watch(m.applyConfig)
 	m.lifetime.wait.Go(func() { m.link.reportLoop(m.lifetime.ctx, m) })
 	m.lifetime.scrubbing.Go(func() { m.state.scrub.Run(m.lifetime.ctx) })

@@ -20,7 +20,7 @@ func (n *Node) Snapshots(ctx context.Context, o snapshots.Order) (st snapshots.S
 func (m *mds) openSnapshots(fsName string) (err error) {
 	m.snapshots, err = snapshot.New(m.lifetime.ctx, snapshot.Options{
 		Name: m.name, FSName: fsName, Device: m.dev, Starts: m.dev.Starts(), MDT: m.mdt.Snapshots(), OSTs: m.objects, Healer: m.healer,
-		Format: m.groupFormat, Clock: m.n.now, Log: m.n.log, Stats: m.stats,
+		Purgeable: m.purgeable.onMDT, Format: m.groupFormat, Clock: m.n.now, Log: m.n.log, Stats: m.stats,
 	})
 	return err
 }

@@ -33,10 +33,9 @@ const (
 
 var errNoTrash = status.Errorf(status.NoSpace, "the trash does not hold that much")
 
-// headroom is what the trash leaves free on an OST. It is above what makes new files avoid the OST, and it is all that protects the writers of an
-// OSS which is too old to ask for room.
-func headroom(s osp.Space) (availBytes, inodes int64) {
-	return int64(max(s.TotalBytes/100, 40<<20)), int64(min(s.Inodes/16+64, 4096))
+// lackOf returns how many bytes and inodes an OST lacks of what the trash leaves free there. They are negative if it has more.
+func lackOf(s osp.Space) (bytes, inodes int64) {
+	return int64(s.Account().TrashHeadroom()) - int64(s.AvailBytes), int64(min(s.Inodes/16+64, 4096)) - int64(s.FreeInodes)
 }
 
 // CatchUp implements mdt.TrashSpace.
@@ -50,7 +49,7 @@ func (t *trashSpace) CatchUp(ctx context.Context) error {
 func (t *trashSpace) Relieve(ctx context.Context) error {
 	for _, o := range t.m.objects.OSTs() {
 		s, known := o.Space()
-		if avail, inodes := headroom(s); known && o.Up() && (int64(s.AvailBytes) < avail || int64(s.FreeInodes) < inodes || o.State() == "full") {
+		if bytes, inodes := lackOf(s); known && o.Up() && (bytes > 0 || inodes > 0 || o.State() == "full") {
 			if err := t.forOST(ctx, o, 0); err != nil && err != errNoTrash {
 				return fmt.Errorf("making room on %s: %w", o.Name(), err)
 			}
@@ -74,11 +73,11 @@ func (t *trashSpace) forOST(ctx context.Context, o *osp.OSP, need uint64) error 
 		if err != nil {
 			return err
 		}
-		avail, inodes := headroom(s)
-		lack := mdt.Shortage{Bytes: int64(need) + avail - int64(s.AvailBytes), Inodes: inodes - int64(s.FreeInodes), OnOST: shares}
+		bytes, inodes := lackOf(s)
+		lack := mdt.Shortage{Bytes: int64(need) + bytes, Inodes: inodes, OnOST: shares}
 		isHopeless := func() bool {
 			freed, whole := trash.FreedOnOSTs()
-			return whole && int64(need)-int64(s.AvailBytes) > min(freed, trash.Totals().Bytes)+avail
+			return whole && int64(need)-int64(s.AvailBytes) > min(freed, trash.Totals().Bytes)+int64(s.Account().TrashHeadroom())
 		}
 		if isHopeless() {
 			if err := trash.AwaitCloses(ctx, quota.ID{}); err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/space"
 )
 
 // Statfs is what df shows of the whole file system. Bytes are the sums over the OSTs that answer.
@@ -73,8 +74,10 @@ func spaceOf(r *wirepb.StatfsReply) osc.Space {
 	return osc.Space{Total: r.GetTotalBytes(), Free: r.GetFreeBytes(), Avail: r.GetAvailBytes(), Inodes: r.GetInodes(), FreeInodes: r.GetFreeInodes()}
 }
 
-// takesFiles reports whether an OST has the room below which the MDT gives it no new files (package osp): 0.1 % of its size, and 16 MiB.
-func takesFiles(o lov.OSTSpace) bool { return o.Avail >= max(o.Total/1000, 16<<20) }
+// takesFiles reports whether an OST has the room below which the MDT gives it no new files.
+func takesFiles(o lov.OSTSpace) bool {
+	return !space.Account{Total: o.Total, Free: o.Free, Avail: o.Avail}.IsFull(false)
+}
 
 // limit narrows the figures to what a project may have. What is free stays bounded by the file system's own.
 func (s *Statfs) limit(m *wirepb.StatfsReply) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/space"
 )
 
 // The shares of a target's space or inodes in use from which they are a finding.
@@ -40,7 +41,7 @@ func (c *Cluster) checkTarget(t *Target) (found []admin.Finding) {
 		found = append(found, t.stateSeverity().Finding(t.stateKind(), t.Name, title, c.remedy(t, t.State)))
 	}
 	if t.Space != nil && t.State != StateFull {
-		used := t.Space.usedPercent()
+		used := t.usedPercent()
 		if severity := severityOfUse(used); severity != admin.OK {
 			found = append(found, severity.Finding(admin.KindTargetSpace, t.Name, fmt.Sprintf("is %.0f %% full", used), c.remedy(t, StateFull)))
 		} else if t.namesOnly {
@@ -76,20 +77,17 @@ func (t *Target) stateSeverity() admin.Severity {
 	if t.State != StateFull {
 		return t.Severity
 	}
-	noSpace := t.Space != nil && t.Space.usedPercent() >= criticalPercent
+	noSpace := t.Space != nil && t.usedPercent() >= criticalPercent
 	if noSpace || t.Kind == "MDT" {
 		return admin.Critical
 	}
 	return t.Severity
 }
 
-// usedPercent is how full, as df counts it: what is reserved is neither used nor available.
-func (s *Space) usedPercent() float64 {
-	used := s.TotalBytes - s.FreeBytes
-	if used == 0 {
-		return 0
-	}
-	return 100 * float64(used) / float64(used+s.AvailBytes)
+// usedPercent is how full a target with a Space is, as df counts it.
+func (t *Target) usedPercent() float64 {
+	s := t.Space
+	return space.Account{Total: s.TotalBytes, Free: s.FreeBytes, Avail: s.AvailBytes, Purgeable: t.purgeableBytes}.UsedPercent()
 }
 
 func severityOfUse(percent float64) admin.Severity {

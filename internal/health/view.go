@@ -57,6 +57,9 @@ type TargetReport struct {
 	TotalBytes, FreeBytes, AvailBytes uint64
 	Inodes, FreeInodes                uint64
 
+	// PurgeableBytes is that of space.Account.
+	PurgeableBytes uint64
+
 	// NamesOnly says that new files keep no bytes on an MDT, for lack of space.
 	NamesOnly bool
 
@@ -80,6 +83,7 @@ func ReportOf(t *wirepb.Target, address string) TargetReport {
 
 		TotalBytes: t.Statfs.GetTotalBytes(), FreeBytes: t.Statfs.GetFreeBytes(), AvailBytes: t.Statfs.GetAvailBytes(),
 		Inodes: t.Statfs.GetInodes(), FreeInodes: t.Statfs.GetFreeInodes(), NamesOnly: t.Statfs.GetNamesOnly(),
+		PurgeableBytes: t.Statfs.GetTrashBytes(),
 
 		DamagedFiles: t.Integrity.GetDamagedFiles(), DamagedRanges: t.Integrity.GetDamagedRanges(),
 		ScrubOverdue: t.Integrity.GetScrubOverdue(),
@@ -130,8 +134,9 @@ type Target struct {
 	Down bool   `json:"down,omitempty"`
 	Host string `json:"-"`
 
-	away      bool // TargetReport.Away
-	namesOnly bool // TargetReport.NamesOnly
+	away           bool   // TargetReport.Away
+	namesOnly      bool   // TargetReport.NamesOnly
+	purgeableBytes uint64 // TargetReport.PurgeableBytes
 	// Of an OST that is out of use: covered is set if other copies serve its files, and unneeded if it has none.
 	covered  *redundancy.AwayOST
 	byParity bool // Some of the covered files may be coded.
@@ -172,6 +177,7 @@ func newTarget(r *TargetReport, passed time.Duration) Target {
 		DamagedFiles: r.DamagedFiles, DamagedRanges: r.DamagedRanges, ScrubOverdue: r.ScrubOverdue,
 		RolledBack: r.RolledBack, Duplicate: phrase.Printable(r.Duplicate),
 		FailureDomain: phrase.Printable(r.FailureDomain), Host: phrase.Printable(withoutPID(r.Server)), away: r.Away, namesOnly: r.NamesOnly,
+		purgeableBytes: r.PurgeableBytes,
 	}
 	if !r.Since.IsZero() {
 		t.SinceMs = r.Since.UnixMilli()

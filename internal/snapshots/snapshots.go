@@ -95,7 +95,7 @@ type Overdue struct {
 	Why   string    `json:"why"`
 }
 
-// Space is the room on one target.
+// Space is the room on one target. What purging the trash would free counts as free.
 type Space struct {
 	Target string `json:"target"`
 	Total  int64  `json:"total_bytes"`

@@ -57,6 +57,9 @@ func (t *Trash) Expire(ctx context.Context) error { return t.t.Expire(ctx) }
 // FreedOnOSTs returns how much room on the OSTs purging everything would free. Until whole, it may be more.
 func (t *Trash) FreedOnOSTs() (bytes int64, whole bool) { return t.t.FreedOnOSTs() }
 
+// Survey reads the whole trash, and returns about how many bytes a purge could free on each target.
+func (t *Trash) Survey(ctx context.Context) (trash.Purgeable, error) { return t.t.Survey(ctx) }
+
 // MayHelp reports whether the trash holds room, or has just given some up that may not show yet.
 func (t *Trash) MayHelp() bool { return t.t.MayHelp() }
 

@@ -54,6 +54,9 @@ func (m *MGS) targetLocked(r *record, replicas [][]byte) *wirepb.Target {
 			TotalBytes: f.TotalBytes, FreeBytes: f.FreeBytes, AvailBytes: f.AvailBytes,
 			Inodes: f.Inodes, FreeInodes: f.FreeInodes, GrantedBytes: f.GrantedBytes, NamesOnly: f.NamesOnly,
 		}
+		if m.o.Purgeable != nil {
+			t.Statfs.TrashBytes = m.o.Purgeable(t)
+		}
 	}
 	if t.Kind == KindMDT {
 		addReplicas(t, replicas)

@@ -321,7 +321,7 @@ func (s *Set) HasRoom(c *layout.Component, more uint64) bool {
 		if o == nil || !o.up.Load() || o.full.Load() || o.switchedOff() {
 			return false
 		}
-		if f := o.space.Load(); f != nil && f.AvailBytes < more/uint64(len(c.Stripes))+roomBytes {
+		if f := o.space.Load(); f != nil && !f.Account().Fits(more/uint64(len(c.Stripes))) {
 			return false
 		}
 	}

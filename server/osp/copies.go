@@ -137,7 +137,7 @@ func (s *Set) takeCopy(a *Allocation, w *CopyWish) (err error) {
 		case len(w.Only) > 0 && !slices.Contains(w.Only, x.Index):
 		case !x.Up && x.ost.awaited():
 			err = errNotReady
-		case !x.usable(), !x.ost.mirrors.Load(), x.AvailBytes < w.Bytes, x.Ready == 0 && x.ost.barren.Load():
+		case !x.usable(), !x.ost.mirrors.Load(), x.ost.Account().Obtainable() < w.Bytes, x.Ready == 0 && x.ost.barren.Load():
 		case best == nil || x.compare(best) < 0:
 			best, v.best = x, append(v.best[:0], x.Candidate)
 		case x.compare(best) == 0:

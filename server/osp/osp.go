@@ -270,20 +270,16 @@ func (o *OSP) statfsLoop() {
 	}
 }
 
-// An OST is full below 0.1 % of its size and not full again above 0.2 % (reserved_mb_low and reserved_mb_high of the
-// field), but at least these bounds, below which not one full-size RPC of every client fits.
-const (
-	fullBytes  = 16 << 20
-	roomBytes  = 32 << 20
-	fullInodes = 32
-)
+// fullInodes is how few free inodes make an OST full.
+const fullInodes = 32
 
 // tell takes in what the OST says of its space.
 func (o *OSP) tell(r *wirepb.StatfsReply) {
-	before := o.space.Swap(&Space{
+	told := &Space{
 		TotalBytes: r.TotalBytes, FreeBytes: r.FreeBytes, AvailBytes: r.AvailBytes,
 		Inodes: r.Inodes, FreeInodes: r.FreeInodes,
-	})
+	}
+	before := o.space.Swap(told)
 	if o.news.Swap(r.News) != r.News || before == nil {
 		o.set.notify()
 	}
@@ -291,10 +287,7 @@ func (o *OSP) tell(r *wirepb.StatfsReply) {
 		o.set.o.Log.Info("OST tells whether new files should avoid it", "ost", o.name, "degraded", r.Degraded)
 	}
 	was := o.full.Load()
-	full := r.AvailBytes < max(r.TotalBytes/1000, fullBytes) || r.FreeInodes < fullInodes
-	if was && (r.AvailBytes < max(r.TotalBytes/500, roomBytes)) {
-		full = true
-	}
+	full := told.Account().IsFull(was) || r.FreeInodes < fullInodes
 	o.full.Store(full)
 	if full && !was {
 		o.set.o.Log.Warn("OST is full: new files avoid it", "ost", o.name, "avail_bytes", r.AvailBytes, "free_inodes", r.FreeInodes)

@@ -183,17 +183,17 @@ func (p *ostPool) spills() bool {
 	if threshold == 0 {
 		return false
 	}
-	var used, avail float64
+	var used, usable float64
 	osts := p.ring.Load().osts
 	full := len(osts) > 0
 	for _, o := range osts {
 		full = full && o.full.Load()
-		if f := o.space.Load(); f != nil && !o.switchedOff() {
-			used += float64(f.TotalBytes - min(f.FreeBytes, f.TotalBytes))
-			avail += float64(f.AvailBytes)
+		if a := o.Account(); !o.switchedOff() {
+			used += float64(a.Used())
+			usable += float64(a.Usable())
 		}
 	}
-	return full || used > 0 && used*100 >= threshold*(used+avail)
+	return full || used > 0 && used*100 >= threshold*usable
 }
 
 // choose makes one attempt to choose the OSTs of c's stripes. It leaves the candidates in a.cands, the OSTs in a.chosen, and in a.pool the name of

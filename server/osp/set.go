@@ -80,6 +80,8 @@ type Options struct {
 	// Ask answers an OST that needs more of an id's limit, Introduce is called when an OST was connected anew; nil: there are no limits.
 	Ask       func(ctx context.Context, ost uint32, m *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error
 	Introduce func(*OSP)
+	// Purgeable, which may be nil, gives an OST's space.Account.Purgeable. It must not wait.
+	Purgeable func(layout.OSTIndex) uint64
 	// Reclaim, which may be nil, answers a full OST that needs availBytes.
 	Reclaim func(ctx context.Context, o *OSP, availBytes uint64) error
 	// Claim lets files take their objects from the kept ranges before Settle ends these. Unless it refuses, it calls

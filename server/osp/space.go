@@ -7,9 +7,25 @@ import (
 
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/space"
 )
 
-// This file reports the OSTs' space to clients that have no connection to them.
+// This file accounts for the OSTs' space, and reports it to clients that have no connection to them.
+
+// Account is s without what the trash would free.
+func (s Space) Account() space.Account {
+	return space.Account{Total: s.TotalBytes, Free: s.FreeBytes, Avail: s.AvailBytes}
+}
+
+// Account is the OST's space as it last told it, with what the trash would free there. It does not wait.
+func (o *OSP) Account() space.Account {
+	told, _ := o.Space()
+	a := told.Account()
+	if purgeable := o.set.o.Purgeable; purgeable != nil {
+		a.Purgeable = purgeable(o.index)
+	}
+	return a
+}
 
 // ReportSpace adds to r what q requests of the OSTs, as they have last told it. Right after a start it waits for their first replies, for
 // up to firstContact or until ctx ends: df would show too little.

@@ -17,9 +17,6 @@ import (
 // spaceAge is how old the host's figure may be; what was written since is taken off meanwhile.
 const spaceAge = 200 * time.Millisecond
 
-// fullBytes is the least free space below which new files avoid the OST: a few full-size RPCs.
-const fullBytes = 16 << 20
-
 // grantFirst is promised at connect: two full-size RPCs, so that the first writes are gathered.
 const grantFirst = 2 * wire.BulkMax
 

@@ -362,7 +362,7 @@ func (o *OST) State() string {
 	if o.unconfirmed() {
 		return "unconfirmed"
 	}
-	if f := o.space.now(); f.Avail < max(f.Total/1000, fullBytes) {
+	if o.space.now().Account().IsFull(false) {
 		return "full"
 	}
 	return "serving"

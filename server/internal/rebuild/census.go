@@ -9,6 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/space"
 	"github.com/strakefs/strake/server/internal/heal"
 )
 
@@ -143,7 +144,7 @@ func (c *census) fits(v *view) bool {
 	if c.degraded > 0 { // Only then does it matter where new copies can go.
 		return c.view.equal(v, func(o ostState) ostState {
 			o.started, o.calm = time.Time{}, time.Time{}
-			o.away, o.longAway, o.room = false, false, roomAmple
+			o.away, o.longAway, o.room = false, false, space.Ample
 			return o
 		})
 	}

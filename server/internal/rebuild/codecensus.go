@@ -7,6 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/internal/redundancy"
+	"github.com/strakefs/strake/internal/space"
 )
 
 // This file counts the files with an erasure code.
@@ -142,7 +143,7 @@ func (c *census) waitingCodes() map[codeInPool]int64 {
 // hurries reports whether files are waiting whose OSTs are short of room. c may be nil.
 func (c *census) hurries(v *view) bool {
 	for key := range c.waitingCodes() {
-		if v.carries(key.component()) && v.lacksRoom(key.component(), roomShort) {
+		if v.carries(key.component()) && v.lacksRoom(key.component(), space.Short) {
 			return true
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/internal/space"
 )
 
 // This file chooses the steps for components with an erasure code. Like plan.go it does no I/O.
@@ -94,7 +95,7 @@ func (v *view) carries(c *layout.Component) bool {
 }
 
 // lacksRoom reports whether too few failure domains for a component's code have more room than a level.
-func (v *view) lacksRoom(c *layout.Component, level roomLevel) bool {
+func (v *view) lacksRoom(c *layout.Component, level space.Level) bool {
 	return v.countDomains(c, func(o ostState) bool { return o.open && o.room < level }) < c.Code.Domains()
 }
 
@@ -139,7 +140,7 @@ func (x situation) isDue(place int) bool {
 	}
 	// A file that is larger than its mirrors' room has to be coded behind its writer. One that is overwritten would only be thawed again.
 	behindWriter := !x.coding.thawed && slices.ContainsFunc(l.Components[place+1:], func(c layout.Component) bool { return len(c.Stripes) > 0 })
-	return x.lacksRoom(c, roomShort) && (!x.file.Writers || behindWriter)
+	return x.lacksRoom(c, space.Short) && (!x.file.Writers || behindWriter)
 }
 
 // keptCopies chooses the copy that each stripe of a set keeps, all in different failure domains. If there is no such choice, it returns the

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/internal/space"
 )
 
 // codedSituationOf makes a settled file with the code 2+1, on OSTs as for situationOf. objects has the OSTs of each stripe's copies, and for a
@@ -38,7 +39,7 @@ func TestPlansForCodes(t *testing.T) {
 	short := func(x *situation) {
 		x.coding.coldBefore = -1
 		o := x.osts[0]
-		o.room = roomShort
+		o.room = space.Short
 		x.osts[0] = o
 	}
 	for _, c := range []struct {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/internal/space"
 	"github.com/strakefs/strake/server/internal/heal"
-	"github.com/strakefs/strake/server/osp"
 )
 
 // This file finds the files that are due to be coded, and holds writers back while coding makes room for them.
@@ -26,31 +26,6 @@ const (
 	// watchTime is longer than a client's pause before it asks again for a component.
 	watchTime = time.Minute
 )
-
-// roomLevel says how urgent coding is for an OST.
-type roomLevel uint8
-
-const (
-	roomAmple roomLevel = iota
-	// roomShort has files coded before ec_delay has passed.
-	roomShort
-	// roomScarce also has new components wait for that.
-	roomScarce
-)
-
-// roomOf is short with less than a fifth of the space free, and scarce with less than a tenth. An OST tells its space only every few seconds, so
-// it is scarce too if writers could fill it meanwhile, unless it is still half empty.
-func roomOf(s osp.Space) roomLevel {
-	const fillsAtOnce = 2 << 30
-	usable := s.TotalBytes - min(s.FreeBytes, s.TotalBytes) + s.AvailBytes
-	switch {
-	case s.AvailBytes < max(usable/10, min(usable/2, fillsAtOnce)):
-		return roomScarce
-	case s.AvailBytes < usable/5:
-		return roomShort
-	}
-	return roomAmple
-}
 
 // coder is the healer's part in erasure coding, besides the steps: it takes orders, walks the cold queue, and scrubs parity.
 type coder struct {
@@ -177,7 +152,7 @@ func (k *coder) codingJobs() int {
 func (k *coder) codingLags(f fid.FID, c *layout.Component) bool {
 	h := k.h
 	q := &k.cold
-	if v := h.refresh(); q.paused.Load() || !v.carries(c) || !v.lacksRoom(c, roomScarce) {
+	if v := h.refresh(); q.paused.Load() || !v.carries(c) || !v.lacksRoom(c, space.Scarce) {
 		return false
 	}
 	q.mu.Lock()

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/space"
 	"github.com/strakefs/strake/server/internal/heal"
 	"golang.org/x/sync/errgroup"
 )
@@ -131,7 +132,7 @@ func (e *encoding) compute(ctx context.Context, file *heal.File) (*layout.Seal, 
 	for set := range c.Sets {
 		parity := slices.DeleteFunc(slices.Clone(c.Seal.Objects), func(o layout.Copy) bool { return c.SetOf(o.Index) != set })
 		p := e.newSetPass(file, c, e.kept[set.Index(0):][:set.Data], parity)
-		if !e.x.coding.requested && !e.x.lacksRoom(c, roomShort) {
+		if !e.x.coding.requested && !e.x.lacksRoom(c, space.Short) {
 			p.pace = e.pace
 		}
 		passes = append(passes, p.pass)

@@ -6,19 +6,11 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/internal/space"
 	"github.com/strakefs/strake/server/osp"
 )
 
-// New copies leave headroom on each OST. Without it the loss of one disk would fill the others, and stop all applications.
-
-// headroom is a twentieth of an OST's usable space, up to 64 GiB, beyond the 16 MiB at which it counts as full.
-func headroom(s osp.Space) uint64 {
-	used := s.TotalBytes - min(s.FreeBytes, s.TotalBytes)
-	return 16<<20 + min((used+s.AvailBytes)/20, 64<<30)
-}
-
-// isTight reports whether an OST is so near its headroom that it takes no new copy.
-func isTight(s osp.Space) bool { return s.TotalBytes > 0 && s.AvailBytes < headroom(s)/4*5 }
+// This file places new copies so that they leave each OST its headroom: see space.Account.TakesCopies.
 
 // spaceLag is how long a finished copy may be missing from the space that its OST has reported.
 const spaceLag = 2 * time.Second
@@ -30,10 +22,10 @@ type incoming struct {
 }
 
 // admit counts a new copy, unless it would take of the OST's headroom.
-func (in *incoming) admit(ost layout.OSTIndex, s osp.Space, bytes uint64) bool {
+func (in *incoming) admit(ost layout.OSTIndex, a space.Account, bytes uint64) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if s.TotalBytes > 0 && s.AvailBytes < headroom(s)+in.bytes[ost]+bytes {
+	if !a.TakesCopies(in.bytes[ost] + bytes) {
 		return false
 	}
 	if in.bytes == nil {
@@ -87,7 +79,7 @@ func (h *Healer) reserveLessBusy(ctx context.Context, wish osp.CopyWish) (*osp.A
 func (h *Healer) reserveInHeadroom(ctx context.Context, places []layout.OSTIndex, bytes uint64) (*osp.Allocation, error) {
 	a, err := h.reserveLessBusy(ctx, osp.CopyWish{Only: places, Bytes: bytes})
 	if err == nil {
-		h.incoming.admit(a.Stripes()[0].OST, osp.Space{}, bytes) // Without a size it admits anything.
+		h.incoming.admit(a.Stripes()[0].OST, space.Account{}, bytes) // Without a size it admits anything.
 	}
 	return a, err
 }
@@ -101,7 +93,7 @@ func (h *Healer) reserveWithRoom(ctx context.Context, places []layout.OSTIndex, 
 			return nil, err
 		}
 		ost := a.Stripes()[0].OST
-		if space, _ := h.link(ost).Space(); h.incoming.admit(ost, space, bytes) {
+		if h.incoming.admit(ost, h.link(ost).Account(), bytes) {
 			return a, nil
 		}
 		a.Cancel()

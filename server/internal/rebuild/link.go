@@ -218,7 +218,8 @@ func (l *link) state(ctx context.Context, delay time.Duration) ostState {
 	o.longAway = o.away && time.Since(st.Since) >= replacementPatience
 	o.deactivated = l.Deactivated()
 	o.overdue = o.away && !l.InMaintenance() && (l.downtime(st) >= delay || st.Instance == 0 && l.resumed.Load())
-	o.tight, o.room = isTight(st.Space), roomOf(st.Space)
+	account := l.Account()
+	o.tight, o.room = account.IsTight(), account.Level()
 	l.SetGivenUp(o.overdue)
 	o.expected = !o.ready && !o.away && (!st.Up || st.Mirrors)
 	return o

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/internal/space"
 	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/osp"
 )
@@ -27,7 +28,7 @@ type ostState struct {
 	open, full bool
 	// tight says that it has no room for new copies beside its headroom.
 	tight bool
-	room  roomLevel
+	room  space.Level
 	// started is when its process started, and calm the later of that and its last eviction of a writer; both on the MDT's clock.
 	started, calm time.Time
 }

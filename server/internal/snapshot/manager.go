@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/internal/handover"
 	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/internal/snapshots"
+	"github.com/strakefs/strake/internal/space"
 	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/internal/rebuild"
 	"github.com/strakefs/strake/server/osp"
@@ -48,7 +49,9 @@ type Options struct {
 	Starts uint64
 	MDT    MDT
 	OSTs   *osp.Set
-	Healer *rebuild.Healer
+	// Purgeable gives the MDT's space.Account.Purgeable.
+	Purgeable func() uint64
+	Healer    *rebuild.Healer
 	// Format returns the highest on-disk format that may be stored.
 	Format func() uint64
 	Clock  func() time.Time
@@ -239,6 +242,10 @@ func (m *Manager) commit(edit func(*store.Tx)) error {
 	return m.o.Device.WaitCommitted(m.life, n)
 }
 
+func spaceOf(target string, a space.Account) *snapshots.Space {
+	return &snapshots.Space{Target: target, Total: int64(a.Total), Free: int64(a.Obtainable())}
+}
+
 // Status describes the snapshots, with the space that the OSTs have told last.
 func (m *Manager) Status() (snapshots.Status, error) {
 	list := m.catalog.List()
@@ -255,11 +262,13 @@ func (m *Manager) Status() (snapshots.Status, error) {
 		return st, err
 	}
 	own, err := m.catalog.Book.Usage()
-	space, other := m.o.Device.Statfs()
+	disk, other := m.o.Device.Statfs()
 	if err = errors.Join(err, other); err != nil {
 		return st, err
 	}
-	st.Tightest = &snapshots.Space{Target: m.o.Name, Total: int64(space.Total), Free: int64(space.Avail)}
+	account := disk.Account()
+	account.Purgeable = m.o.Purgeable()
+	st.Tightest = spaceOf(m.o.Name, account)
 	for _, usage := range append(m.osts.describe(&st), own) {
 		for epoch, bytes := range usage {
 			// The images of an epoch are those of the newest snapshot up to it.

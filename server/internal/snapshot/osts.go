@@ -333,9 +333,9 @@ func (s *osts) describe(to *snapshots.Status) (all []history.Usage) {
 			all = append(all, state.usage) // It is replaced, never changed.
 		}
 		s.mu.Unlock()
-		space := snapshots.Space{Target: st.Name, Total: int64(st.Space.TotalBytes), Free: int64(st.Space.AvailBytes)}
+		space := spaceOf(st.Name, o.Account())
 		if st.Up && st.Active && space.Total > 0 && space.FreeShare() < to.Tightest.FreeShare() {
-			to.Tightest = &space
+			to.Tightest = space
 		}
 	}
 	return all

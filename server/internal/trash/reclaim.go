@@ -47,28 +47,24 @@ func (s *Shortage) relievesOSTs(t *mdd.Txn, n *record.Inode) bool {
 	return s.OnOST != nil && (s.ID != quota.ID{} || !t.Retention.IsNeeded(t.NS.Snapshots.List(), n))
 }
 
-// gain estimates what purging inode n would free.
-func (s *Shortage) gain(t *mdd.Txn, n *record.Inode, l *layout.Layout) (u quota.Usage) {
+// gain estimates what purging the entry e with the inode n would free. l is scratch memory.
+func (s *Shortage) gain(t *mdd.Txn, e *record.Trashed, n *record.Inode, l *layout.Layout) (u quota.Usage) {
 	if s.relievesMDT(t, n.FID) {
 		u = mdd.UsageOf(n)
 	}
 	if !s.relievesOSTs(t, n) || l.Decode(n.Layout) != nil {
 		return u
 	}
-	var all, there int64
-	for o := range l.Objects {
-		all++
-		if s.OnOST(o.OST) {
-			there++
+	eachShare(e, n, l, func(ost layout.OSTIndex, bytes uint64) {
+		if !s.OnOST(ost) {
+			return
 		}
-	}
-	u.Inodes += there
-	switch {
-	case there > 0 && !n.SizeValid: // Its writer has died, so it may have any size.
-		u.Bytes += max(s.Bytes, 0)
-	case there > 0:
-		u.Bytes += int64(n.Blocks) * 512 / all * there
-	}
+		u.Inodes++
+		u.Bytes += int64(bytes)
+		if !n.SizeValid { // Its writer has died, so it may have any size.
+			u.Bytes = max(u.Bytes, s.Bytes)
+		}
+	})
 	return u
 }
 
@@ -152,7 +148,7 @@ func (t *Trash) reclaimFrom(ctx context.Context, from []byte, s Shortage) (some 
 		if e.Link && s.ID == (quota.ID{}) && s.relievesMDT(txn, e.FID) {
 			gain.Inodes = 1
 		} else if !e.Link && !t.o.InUse(e.FID) && txn.Get(e.FID, &n) == nil {
-			gain = s.gain(txn, &n, &l)
+			gain = s.gain(txn, e, &n, &l)
 		}
 		if min(gain.Bytes, s.Bytes) <= 0 && min(gain.Inodes, s.Inodes) <= 0 {
 			return true, nil

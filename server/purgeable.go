@@ -1,0 +1,117 @@
+package server
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/mgc"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/trash"
+	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/osp"
+)
+
+// trashSurvey keeps space.Account.Purgeable of all targets, while one of them is short of room.
+type trashSurvey struct {
+	m *mds
+	// last is nil while there is no figure. Each target's includes those of the targets on its disk.
+	last atomic.Pointer[trash.Purgeable]
+}
+
+const (
+	// surveyPause is how many times as long as a survey the pause after it is, so that a large trash costs a twentieth of a processor.
+	surveyPause = 20
+	// surveyLasts is how long a survey holds for a trash that looks unchanged. Drains and rebuilds move its objects meanwhile.
+	surveyLasts = time.Minute
+)
+
+// trashState is what shows without a scan that the trash has changed.
+type trashState struct {
+	totals mdt.TrashTotals
+	freed  int64
+}
+
+func (s *trashSurvey) onOST(ost layout.OSTIndex) uint64 {
+	if last := s.last.Load(); last != nil {
+		return last.OnOST[ost]
+	}
+	return 0
+}
+
+func (s *trashSurvey) onMDT() uint64 {
+	if last := s.last.Load(); last != nil {
+		return last.OnMDT
+	}
+	return 0
+}
+
+// onTarget is mgs.Options.Purgeable.
+func (s *trashSurvey) onTarget(t *wirepb.Target) uint64 {
+	if t.Kind == mgc.KindMDT {
+		return s.onMDT()
+	}
+	return s.onOST(layout.OSTIndex(t.Index))
+}
+
+// run surveys the trash until ctx ends.
+func (s *trashSurvey) run(ctx context.Context) {
+	var surveyed trashState
+	var surveyedAt time.Time
+	for pause := time.Second; ; {
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+		began := time.Now()
+		now := trashState{totals: s.m.mdt.Trash().Totals()}
+		now.freed, _ = s.m.mdt.Trash().FreedOnOSTs()
+		switch {
+		case now.totals.Entries == 0 || !s.isNeeded():
+			s.last.Store(nil)
+		case s.last.Load() == nil || now != surveyed || began.Sub(surveyedAt) > surveyLasts:
+			s.last.Store(s.survey(ctx))
+			surveyed, surveyedAt = now, began
+		}
+		pause = max(time.Second, surveyPause*time.Since(began))
+	}
+}
+
+func (s *trashSurvey) isNeeded() bool {
+	own, err := s.m.dev.Statfs()
+	if err == nil && own.Account().IsWorthASurvey() {
+		return true
+	}
+	return slices.ContainsFunc(s.m.objects.OSTs(), func(o *osp.OSP) bool { return o.Account().IsWorthASurvey() })
+}
+
+// survey returns nil after an error. Nothing then counts as purgeable, and the trash logs its own trouble.
+func (s *trashSurvey) survey(ctx context.Context) *trash.Purgeable {
+	config, err := s.m.link.mgc.Fetch(ctx)
+	if err != nil {
+		return nil
+	}
+	own, err := s.m.mdt.Trash().Survey(ctx)
+	if err != nil {
+		return nil
+	}
+	disks := disksOf(config)
+	onDisk := map[uint64]uint64{}
+	for ost, disk := range disks {
+		if o := s.m.objects.OST(ost); disk != 0 && o != nil && o.Up() {
+			onDisk[disk] += own.OnOST[ost]
+		}
+	}
+	for ost, disk := range disks {
+		own.OnOST[ost] = max(own.OnOST[ost], onDisk[disk])
+	}
+	for _, t := range config.Targets {
+		if t.Kind == mgc.KindMDT {
+			own.OnMDT += onDisk[t.Disk]
+		}
+	}
+	return &own
+}
