@@ -164,16 +164,7 @@ func (l liveTarget) Release(n store.Transno, err error) {
 	l.o.Locks.Reset()
 }
 
-func (l liveTarget) TakeSequence() (fid.Seq, error) {
-	h := l.h
-	h.seqMu.Lock()
-	defer h.seqMu.Unlock()
-	if err := l.o.Txn.TakeSequence(h.nextSeq); err != nil {
-		return 0, err
-	}
-	h.nextSeq++
-	return h.nextSeq - 1, nil
-}
+func (l liveTarget) TakeSequence() (fid.Seq, error) { return l.h.takeOwnSequence(&l.o.Txn) }
 
 func (l liveTarget) RecountUsage() (bool, error) {
 	drift, err := l.h.countUsage(true)

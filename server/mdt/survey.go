@@ -31,13 +31,7 @@ func (h *Handler) survey(s mdd.Survey) (string, error) {
 	if err := s.Check(); err != nil {
 		return "", err
 	}
-	h.seqMu.Lock()
-	seq := h.nextSeq
-	err := h.ns.NewTxn().TakeSequence(seq)
-	if err == nil {
-		h.nextSeq++
-	}
-	h.seqMu.Unlock()
+	seq, err := h.takeOwnSequence(h.ns.NewTxn())
 	if err != nil {
 		return "", err
 	}

@@ -58,6 +58,8 @@ type Options struct {
 	OldWriters func() bool
 	// Reattached is told of the layout that Reattach is about to publish, and can refuse it.
 	Reattached func(f fid.FID, l *layout.Layout, written bool) error
+	// NewFID returns a FID that nobody else gets. No lock is held.
+	NewFID func() (fid.FID, error)
 	// Format returns the highest on-disk format that may be stored.
 	Format func() uint64
 }

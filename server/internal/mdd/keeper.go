@@ -19,6 +19,7 @@ type Retention struct {
 	// dying are the destroyed files that have objects, swapped the pairs that exchange their layouts, and stripped the files
 	// that lose objects with data in another way.
 	dying, swapped, stripped []record.Inode
+	retired                  []retirement
 	recorder                 history.Recorder
 	past                     record.Inode
 	layout                   layout.Layout
@@ -26,6 +27,42 @@ type Retention struct {
 
 func (r *Retention) reset() {
 	r.dying, r.swapped, r.stripped = r.dying[:0], r.swapped[:0], r.stripped[:0]
+	r.retired = r.retired[:0]
+}
+
+// retirement is a file that lives on without its objects.
+type retirement struct {
+	file fid.FID
+	// former is the file as it was, under the FID that its keeper would have.
+	former record.Inode
+}
+
+// Retire says that the transaction takes all objects from n, whose layout still has them. They go to a new keeper with the FID keeper if a
+// snapshot needs them, and are destroyed otherwise. The two exchange their data IDs, as in a swap of layouts. The caller puts n.
+func (r *Retention) Retire(n *record.Inode, keeper fid.FID) {
+	t := r.t
+	former := *n
+	former.FID = keeper
+	former.SetDataID(t.Env, n.DataID())
+	r.retired = append(r.retired, retirement{file: n.FID, former: former})
+	n.SetDataID(t.Env, keeper)
+	t.Tx.Put(t.NS.Snapshots.Tables.Homes(), t.key(keeper), t.key(n.FID))
+}
+
+func (r *Retention) completeRetirement(list *history.List, of *retirement) {
+	t, n := r.t, &of.former
+	if !r.IsNeeded(list, n) {
+		r.destroyObjects(n)
+		return
+	}
+	objects := n.Layout
+	n.Layout = nil
+	t.SetLayout(n, objects) // The index and the heal queue do not know the keeper yet.
+	r.keep(list, n)
+	t.Tx.Put(t.NS.Snapshots.Tables.Homes(), t.key(n.DataID()), t.key(n.FID))
+	if len(list.Shown()) < len(list.All) {
+		t.NS.Snapshots.NoteSwap(of.file, n.FID)
+	}
 }
 
 // ErrRetained refuses to take objects from a file while a snapshot reads them. Its kind is Busy.
@@ -49,6 +86,9 @@ func (r *Retention) complete(list *history.List) error {
 		} else {
 			r.end(n)
 		}
+	}
+	for i := range r.retired {
+		r.completeRetirement(list, &r.retired[i])
 	}
 	if !list.Retains() {
 		return nil
@@ -110,10 +150,14 @@ func (r *Retention) forgetHome(n *record.Inode) {
 
 // end logs the end of the objects of a destroyed file.
 func (r *Retention) end(n *record.Inode) {
+	r.destroyObjects(n)
+	r.t.SetLayout(n, nil)
+}
+
+func (r *Retention) destroyObjects(n *record.Inode) {
 	t := r.t
 	_ = n.DecodeLayout(&r.layout) // It has been decoded before.
 	t.NS.Objects.Destroy(t.Tx, t.Env, &r.layout)
-	t.SetLayout(n, nil)
 	r.forgetHome(n)
 }
 

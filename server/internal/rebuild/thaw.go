@@ -76,7 +76,7 @@ func (k *coder) serveThaw(ctx context.Context, f fid.FID, request *wirepb.Mirror
 	sealed := l.Sealed(extent.Extent{Start: request.Start, End: request.End})
 	kept := l.Sealed(extent.Extent{End: request.Start})
 	if sealed != 0 && request.Verb == wirepb.MirrorRequest_CUT && sealed&kept == 0 {
-		if err := k.cut(ctx, f, request.Start); !errors.Is(err, mdd.ErrRetained) {
+		if err := k.cut(ctx, file, request.Start); !errors.Is(err, mdd.ErrRetained) {
 			return &wirepb.MirrorReply{}, err
 		}
 	}
@@ -148,10 +148,13 @@ func (k *coder) orderThaw(f fid.FID, components []uint32, cursor []byte, canRun 
 
 // cut takes their objects from the components behind a size, so that a truncate copies nothing only to discard it. Those without a seal lose
 // theirs too, or the file would have a hole meanwhile.
-func (k *coder) cut(ctx context.Context, f fid.FID, size uint64) error {
-	h := k.h
-	if h.o.Files.IsRetained(f) { // The change would find that too, but only after a recall, and the writer keeps asking.
-		return mdd.ErrRetained
+func (k *coder) cut(ctx context.Context, file *heal.File, size uint64) error {
+	h, f := k.h, file.FID
+	if h.o.Files.IsRetained(f) {
+		if !heal.CutsAllObjects(&file.Layout, size) { // The change would find that too, but only after a recall, and the writer keeps asking.
+			return mdd.ErrRetained
+		}
+		return h.o.Files.Retire(ctx, f, size)
 	}
 	_, err := h.o.Files.Change(ctx, f, func(file *heal.File) error {
 		for i := range file.Layout.Components {
