@@ -27,7 +27,11 @@ func (q *request) setattr() error {
 		return err
 	}
 	valid := attr.Valid(m.Valid)
-	if err := q.admit(m.Cancels, roomFor(valid.Has(attr.ValidSize))); err != nil {
+	room := mdop.Normal
+	if valid.Has(attr.ValidSize) {
+		room = mdop.Freeing
+	}
+	if err := q.admit(m.Cancels, room); err != nil {
 		return err
 	}
 	if valid.Has(attr.ValidSize) {
@@ -88,6 +92,9 @@ func (q *request) setattr() error {
 
 // publishAttrs makes a change that is allowed, under its locks.
 func (q *request) publishAttrs(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
+	if err := q.op.CheckWriter(n, valid.Has(attr.ValidSize)); err != nil {
+		return err
+	}
 	if err := q.op.BeginAfter(q.ctx(), n.Own); err != nil {
 		return err
 	}

@@ -81,6 +81,12 @@ type shortKey struct {
 	size  int
 }
 
+// HasImage reports whether the inode with this key has been saved in an epoch.
+func (h *Images) HasImage(e *env.Env, inode []byte, epoch fid.Epoch) bool {
+	_, err := h.Book.KV.Get(e, h.Covers[0].Images, imageKey(e, inode, epoch))
+	return err == nil
+}
+
 // Record adds to tx the images that its steps need in an epoch, and those of the inodes with the keys in touched.
 func (r *Recorder) Record(h *Images, e *env.Env, tx *store.Tx, epoch fid.Epoch, touched ...[]byte) error {
 	if r.kinds == nil {

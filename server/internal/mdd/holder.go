@@ -83,6 +83,12 @@ func (r *Retention) HasRecordsOf(list *history.List, f fid.FID) bool {
 	return !errors.Is(err, store.ErrNotFound)
 }
 
+// MustSave reports whether a snapshot has the present record of the inode f, so that changing it takes room on the MDT.
+func (r *Retention) MustSave(list *history.List, f fid.FID) bool {
+	t := r.t
+	return r.HasRecordsOf(list, f) && !t.NS.Snapshots.Images.HasImage(t.Env, t.key(f), list.Highest)
+}
+
 // HasObjectsOf is IsNeeded for the published inode f. One that cannot be read counts as needed.
 func (r *Retention) HasObjectsOf(list *history.List, f fid.FID) bool {
 	if !list.Retains() {

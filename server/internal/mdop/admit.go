@@ -6,6 +6,7 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
 
@@ -19,7 +20,7 @@ const (
 	Reserve
 	// Unthrottled is for a change that can neither wait nor be refused, such as the close of an evicted client's file.
 	Unthrottled
-	// Freeing is Reserve for a removal that somebody asks for. CheckRemoval must follow.
+	// Freeing is Reserve for a removal, a truncate or an open for writing that somebody asks for. CheckRemoval or CheckWriter must follow.
 	Freeing
 )
 
@@ -62,14 +63,27 @@ func (o *Op) Admit(ctx context.Context, room Room) (err error) {
 	return err
 }
 
-// ErrHeld refuses a removal that would take of the device's reserve. Its kind is NoSpace.
+// ErrHeld refuses a change that would take of the device's reserve. Its kind is NoSpace.
 var ErrHeld = status.Errorf(status.NoSpace,
-	"mdt: the MDT is full, and removing what a snapshot has takes more room: destroy snapshots first, see lctl snapshot_list")
+	"mdt: the MDT is full, and changing or removing what a snapshot has takes more room: destroy snapshots first, see lctl snapshot_list")
 
 // CheckRemoval follows an Admit with Freeing, once the inode that loses a name or ends is known. The reserve is for what frees room, such
 // as the sweep after a snapshot's destruction, and saving the records of an inode for a snapshot frees none.
 func (o *Op) CheckRemoval(f fid.FID) error {
 	if o.inReserve && o.Txn.Retention.HasRecordsOf(o.Txn.NS.Snapshots.List(), f) {
+		return ErrHeld
+	}
+	return nil
+}
+
+// CheckWriter is CheckRemoval for an operation that lets a client write n, or that truncates it.
+func (o *Op) CheckWriter(n *record.Inode, truncates bool) error {
+	switch {
+	case !o.inReserve || !n.IsFile():
+		return nil
+	case truncates && n.Space() > 0:
+		return o.CheckRemoval(n.FID)
+	case o.Txn.Retention.MustSave(o.Txn.NS.Snapshots.List(), n.FID):
 		return ErrHeld
 	}
 	return nil

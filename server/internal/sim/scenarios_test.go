@@ -45,6 +45,8 @@ func scenarios() map[string]scenario {
 		"restore takes no repair for a write":            {hosts: 3, run: (*run).restoreAfterRepair},
 		"restore takes no resync for a write":            {hosts: 3, run: (*run).restoreAfterRollback},
 		"no writer waits for what a snapshot holds back": {hosts: 3, run: (*run).writeBehindHeldCoding},
+		"room in the trash counts for all":               {hosts: 3, trash: true, run: (*run).workBesideFullTrash},
+		"unreadable file is replaced under a snapshot":   {hosts: 5, run: (*run).replaceUnreadable},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
@@ -166,6 +168,13 @@ func (r *run) removeOnFullMDT() {
 	time.Sleep(quietTime)
 	err := r.mounts[0].remove(users()[0], held[0], false)
 	r.expect(status.Errno(err) == syscall.ENOSPC, "removing a file of a snapshot gives %v; want ENOSPC", err)
+	for _, byOpen := range []bool{false, true} {
+		err = r.mounts[0].truncate(users()[0], held[0], 0, byOpen)
+		r.expect(status.Errno(err) == syscall.ENOSPC, "truncating a file of a snapshot gives %v; want ENOSPC", err)
+	}
+	_, err = r.mounts[0].open(background, users()[0], held[0], syscall.O_WRONLY)
+	r.expect(status.Errno(err) == syscall.ENOSPC, "opening a file of a snapshot for writing gives %v; want ENOSPC", err)
+	r.succeed("truncating another file", r.mounts[0].truncate(users()[0], unheld[0], maxFileBytes, false))
 	r.unlinkFiles(unheld)
 	r.dropSnapshot(name)
 	r.unlinkFiles(held)
@@ -330,4 +339,53 @@ func (r *run) writeBehindHeldCoding() {
 	r.overwrite(held[0])
 	time.Sleep(quietTime)
 	r.putFiles(2, s)
+}
+
+// workBesideFullTrash has less than a twentieth of each OST available, and more than that with the trash.
+func (r *run) workBesideFullTrash() {
+	coded := r.putFiles(1, twoPlusOne())
+	r.codeFiles(coded)
+	r.unlinkFiles(r.putFiles(64, striping{stripes: 1, copies: 3}))
+	for _, h := range r.hosts {
+		r.fillBut(h.oss, h.ost, diskBytes/20-2<<20)
+	}
+	time.Sleep(quietTime)
+	list, err := r.mds().Snapshots(background, snapshots.Order{Verb: snapshots.List})
+	r.succeed("snapshot_list", err)
+	r.expect(!list.Tightest.Below(snapshots.PauseFreePercent), "the schedule pauses for %+v", list.Tightest)
+	report := r.mds().health()
+	r.expect(report.Exit == 1, "health has the exit status %d; want a warning: %s", report.Exit, sentences(report))
+	r.overwrite(coded[0])
+	for _, h := range r.hosts {
+		h.oss.running.disk.Unfill()
+	}
+}
+
+// replaceUnreadable empties and rewrites coded files while more of their OSTs are away than they have parity. Their snapshots keep the old bytes.
+func (r *run) replaceUnreadable() {
+	s := twoPlusOne()
+	s.mirroredHead = true
+	paths := append(r.putFiles(5, twoPlusOne()), r.putFiles(5, s)...)
+	r.codeFiles(paths)
+	r.takeSnapshot()
+	for _, h := range r.hosts[3:] {
+		r.trouble[h] |= away
+		r.model.Fail(h.name, model.Interrupted)
+		r.halt(killed, h)
+	}
+	time.Sleep(time.Minute)
+	for n, at := range paths {
+		done := r.bounded("truncate")
+		r.succeed("truncating "+at, r.mounts[0].truncate(users()[0], at, 0, n%2 == 0))
+		done()
+		i := r.model.Live[at]
+		r.model.Change(i, i.Content.Truncate(0))
+		r.overwrite(at)
+	}
+	r.recover()
+	r.codeFiles(paths)
+	r.takeSnapshot()
+	r.succeed("truncating again", r.mounts[0].truncate(users()[0], paths[0], 0, true))
+	i := r.model.Live[paths[0]]
+	r.model.Change(i, i.Content.Truncate(0))
 }
