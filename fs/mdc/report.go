@@ -178,6 +178,12 @@ func (m *MDC) QueueReport(r Report) {
 	}
 }
 
+func (q *closer) unanswered() int64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return int64(q.queued - q.answered)
+}
+
 // full is how many reports are sent without waiting for more.
 func (q *closer) full() int {
 	if q.crowded.Load() {

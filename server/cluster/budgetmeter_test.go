@@ -68,12 +68,12 @@ func (m *mountMeter) settle(steps ...step) {
 	}
 }
 
-// idle reports whether the kernel has released every file, the MDT has heard of that, and no request is under way.
+// idle reports whether the kernel has released every file, the MDT has heard of that, and no request is queued or under way.
 func (m *mountMeter) idle() bool {
 	r := m.requests()
 	return r[item{"fuse", "close"}] == r[item{"fuse", "open"}]+r[item{"fuse", "create"}] &&
 		m.sum(m.servers, "mdt.*.open_files") == m.sum(m.clients, "llite.*.cached_opens") &&
-		m.sum(m.clients, "mdc.*.rpcs_in_flight", "osc.*.rpcs_in_flight") == 0
+		m.sum(m.clients, "mdc.*.queued_reports", "mdc.*.rpcs_in_flight", "osc.*.rpcs_in_flight") == 0
 }
 
 func (m *mountMeter) requests() tally {
