@@ -13,13 +13,14 @@ import (
 // component have the seal's generation as their layout fence, and only a thaw raises that.
 
 // voidSeals lifts the seals in the layout of a backup that have not lasted. fences has those of the objects that could be asked.
-func voidSeals(l *layout.Layout, fences map[layout.Stripe]uint32, foreign []layout.Stripe) {
+// Objects that have gone to another file count too: the file and its snapshots still read them.
+func voidSeals(l *layout.Layout, fences map[layout.Stripe]uint32) {
 	for i := range l.Components {
 		c := &l.Components[i]
 		if c.Seal == nil {
 			continue
 		}
-		thawed := func(o layout.Copy) bool { return fences[o.Stripe] > c.Seal.Gen && !slices.Contains(foreign, o.Stripe) }
+		thawed := func(o layout.Copy) bool { return fences[o.Stripe] > c.Seal.Gen }
 		if !c.Coded() || slices.ContainsFunc(slices.Collect(c.Objects), thawed) {
 			voidSeal(c)
 		}

@@ -91,7 +91,7 @@ func (w work) elect(ctx context.Context) error {
 			return errChanged
 		}
 		x.file.Spared = unfit.foreign
-		voidSeals(l, fences, unfit.foreign)
+		voidSeals(l, fences)
 		for s := range stripesOf(l) {
 			if err := unfit.exclude(s, mtimes, l.Gen); err != nil {
 				return err
