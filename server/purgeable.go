@@ -19,6 +19,8 @@ type trashSurvey struct {
 	m *mds
 	// last is nil while there is no figure. Each target's includes those of the targets on its disk.
 	last atomic.Pointer[trash.Purgeable]
+	// gone is how many bytes have left the trash since that survey began. They may all have been on any one target.
+	gone atomic.Uint64
 }
 
 const (
@@ -34,16 +36,18 @@ type trashState struct {
 	freed  int64
 }
 
+func (s *trashSurvey) rest(surveyed uint64) uint64 { return surveyed - min(surveyed, s.gone.Load()) }
+
 func (s *trashSurvey) onOST(ost layout.OSTIndex) uint64 {
 	if last := s.last.Load(); last != nil {
-		return last.OnOST[ost]
+		return s.rest(last.OnOST[ost])
 	}
 	return 0
 }
 
 func (s *trashSurvey) onMDT() uint64 {
 	if last := s.last.Load(); last != nil {
-		return last.OnMDT
+		return s.rest(last.OnMDT)
 	}
 	return 0
 }
@@ -56,27 +60,40 @@ func (s *trashSurvey) onTarget(t *wirepb.Target) uint64 {
 	return s.onOST(layout.OSTIndex(t.Index))
 }
 
+func (s *trashSurvey) state() trashState {
+	now := trashState{totals: s.m.mdt.Trash().Totals()}
+	now.freed, _ = s.m.mdt.Trash().FreedOnOSTs()
+	return now
+}
+
+// shrinkage is how many bytes the trash has lost since an earlier state.
+func (now trashState) shrinkage(earlier trashState) uint64 {
+	return uint64(max(earlier.freed-now.freed, earlier.totals.Bytes-now.totals.Bytes, 0))
+}
+
 // run surveys the trash until ctx ends.
 func (s *trashSurvey) run(ctx context.Context) {
-	var surveyed trashState
-	var surveyedAt time.Time
-	for pause := time.Second; ; {
+	var previous, surveyed trashState
+	var surveyedAt, pausedUntil time.Time
+	for tick := time.Tick(time.Second); ; {
 		select {
-		case <-time.After(pause):
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}
-		began := time.Now()
-		now := trashState{totals: s.m.mdt.Trash().Totals()}
-		now.freed, _ = s.m.mdt.Trash().FreedOnOSTs()
+		began, now := time.Now(), s.state()
+		s.gone.Add(now.shrinkage(previous))
+		previous = now
+		isCurrent := s.last.Load() != nil && now == surveyed && began.Sub(surveyedAt) < surveyLasts
 		switch {
 		case now.totals.Entries == 0 || !s.isNeeded():
 			s.last.Store(nil)
-		case s.last.Load() == nil || now != surveyed || began.Sub(surveyedAt) > surveyLasts:
+		case !isCurrent && began.After(pausedUntil):
 			s.last.Store(s.survey(ctx))
+			s.gone.Store(0) // The next tick adds what has left during the survey.
 			surveyed, surveyedAt = now, began
+			pausedUntil = time.Now().Add(surveyPause * time.Since(began))
 		}
-		pause = max(time.Second, surveyPause*time.Since(began))
 	}
 }
 

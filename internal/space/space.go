@@ -4,7 +4,7 @@ package space
 type Account struct {
 	// Total, Free and Avail are as statfs gives them. Free includes the reserve.
 	Total, Free, Avail uint64
-	// Purgeable is an estimate. It is 0 unless the target IsWorthASurvey.
+	// Purgeable is an estimate. It is 0 unless some target IsWorthASurvey.
 	Purgeable uint64
 }
 

@@ -188,7 +188,8 @@ func (p *ostPool) spills() bool {
 	full := len(osts) > 0
 	for _, o := range osts {
 		full = full && o.full.Load()
-		if a := o.Account(); !o.switchedOff() {
+		if told, _ := o.Space(); !o.switchedOff() {
+			a := told.Account() // Purgeable is not always known, so spilling would come and go with it.
 			used += float64(a.Used())
 			usable += float64(a.Usable())
 		}

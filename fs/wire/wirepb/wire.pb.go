@@ -2606,7 +2606,7 @@ type StatfsReply struct {
 	Degraded bool `protobuf:"varint,11,opt,name=degraded,proto3" json:"degraded,omitempty"`
 	// reusable_bytes is an MDT's that shares its disk with OSTs: free pages of its database, which the OSTs count as used.
 	ReusableBytes uint64 `protobuf:"varint,12,opt,name=reusable_bytes,json=reusableBytes,proto3" json:"reusable_bytes,omitempty"`
-	// trash_bytes is an MDT's: the space on OSTs that its trash would give up. In a Target it is that on the target's disk, if that is short of room.
+	// trash_bytes is an MDT's: the space on OSTs that its trash would give up. In a Target it is that on the target's disk, while any target is short of room.
 	TrashBytes uint64 `protobuf:"varint,13,opt,name=trash_bytes,json=trashBytes,proto3" json:"trash_bytes,omitempty"`
 	// names_only is an MDT's, in its report: new files keep no bytes on it, for lack of space.
 	NamesOnly bool `protobuf:"varint,14,opt,name=names_only,json=namesOnly,proto3" json:"names_only,omitempty"`
