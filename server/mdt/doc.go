@@ -34,7 +34,7 @@
 // Grants wait for nothing, and none of those mutexes is held across a call of lockd.
 // Admission, object reservation and commits are waited for before the first lock or after the last, but see mdop for commit on share.
 // programs.mu is taken last, and alone. mending.search comes before all locks, and suspects.mu before the ledger's.
-// Changes of mirrored layouts also wait for commits with locks held (README, "Mirrors").
+// Changes of mirrored layouts (README, "Mirrors") and commitNewWriter also wait for commits with locks held. ownFIDs.mu comes before Handler.seqMu.
 // inodeHolder.mu comes before the quota master's mutexes, and delegations.mu is taken alone.
 //
 // The README beside this file tells what happens at each crash point.

@@ -43,7 +43,7 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 		if q.x.ReadOnly || q.guard.frozen() || f.IsAlias() {
 			return status.ReadOnly
 		}
-		if err := q.op.Admit(q.ctx(), mdop.Freeing); err != nil {
+		if err := q.op.Admit(q.ctx(), mdop.Writing); err != nil {
 			return err
 		}
 		if err := q.h.suspects.beforeWrite(q.ctx(), &q.op, f); err != nil {
@@ -55,9 +55,6 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 		return err
 	}
 	if n.IsFile() && changes {
-		if err := q.op.CheckWriter(n, flags&posix.OTrunc != 0); err != nil {
-			return err
-		}
 		q.op.Deps.Add(n.Own)
 	} else {
 		q.op.Deps.ReadsInode(n)
@@ -146,6 +143,11 @@ func (q *request) lockOpen(f fid.FID, flags uint32) error {
 				return err
 			}
 			continue
+		}
+		if q.writing { // Before readyCopies, whose change would save the record.
+			if err := q.op.CheckWriter(&q.child, flags&posix.OTrunc != 0); err != nil {
+				return err
+			}
 		}
 		if again, err := q.readyCopies(q.writing); err != nil {
 			return err

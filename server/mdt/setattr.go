@@ -29,7 +29,7 @@ func (q *request) setattr() error {
 	valid := attr.Valid(m.Valid)
 	room := mdop.Normal
 	if valid.Has(attr.ValidSize) {
-		room = mdop.Freeing
+		room = mdop.Writing
 	}
 	if err := q.admit(m.Cancels, room); err != nil {
 		return err
@@ -74,6 +74,9 @@ func (q *request) setattr() error {
 			continue
 		}
 		if q.writing {
+			if err := q.op.CheckWriter(n, true); err != nil { // Before readyCopies, whose change would save the record.
+				return err
+			}
 			if again, err := q.readyCopies(q.writing); err != nil {
 				return err
 			} else if again {
@@ -92,9 +95,6 @@ func (q *request) setattr() error {
 
 // publishAttrs makes a change that is allowed, under its locks.
 func (q *request) publishAttrs(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
-	if err := q.op.CheckWriter(n, valid.Has(attr.ValidSize)); err != nil {
-		return err
-	}
 	if err := q.op.BeginAfter(q.ctx(), n.Own); err != nil {
 		return err
 	}

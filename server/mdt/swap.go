@@ -64,6 +64,7 @@ func (q *request) swapLayouts() error {
 	if err := q.op.BeginAfter(q.ctx(), q.child.Own, q.to.Own); err != nil {
 		return err
 	}
+	endsValidSize := q.child.SizeValid != q.to.SizeValid && (q.writerAwaitsCommit(&q.child) || q.writerAwaitsCommit(&q.to))
 	err = q.op.Txn.SwapLayouts(&q.child, &q.to)
 	// A writer of either file has counted bytes that are the other one's now, so its reports are not the whole truth.
 	q.h.opens.taint(f)
@@ -77,6 +78,9 @@ func (q *request) swapLayouts() error {
 	}
 	q.h.opens.swapped(record.Stamp{Transno: store.Transno(q.c.Transno), Client: q.op.By.Client}, f, g)
 	if !layout.IsUnsettled(q.child.Layout) && !layout.IsUnsettled(q.to.Layout) {
+		if endsValidSize { // The writer of one file now writes the other's objects: see commitNewWriter.
+			return q.layouts.commitAll()
+		}
 		return nil
 	}
 	q.h.periods.NeedVerification(f) // What is known of either file's unsettled period was true of other objects.

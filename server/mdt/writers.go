@@ -5,7 +5,6 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/target"
-	"github.com/strakefs/strake/store"
 )
 
 // writerAwaitsCommit reports whether a request that makes its client a writer of n must end with commitNewWriter. The parameter
@@ -25,6 +24,6 @@ func (q *request) commitNewWriter(r *wirepb.EntryReply) error {
 	if err := q.commitGranted(r); err != nil {
 		return err
 	}
-	q.op.Env.WillWait()
-	return target.Status(q.h.dev.WaitCommitted(q.h.life, store.Transno(q.c.Transno)))
+	q.h.ops.Sharing.Stats.Waits.Inc()
+	return target.Status(q.layouts.commitAll())
 }

@@ -75,8 +75,7 @@ func (o *OSP) glimpse(ctx context.Context, st layout.Stripe) (*wirepb.ObjectRepl
 	return r, o.do(ctx, &rpc.Request{Op: wire.OpGlimpse, Body: q, Reply: r})
 }
 
-// ObjectState returns an object's data version and mtime, with what clients have written to it; both are zero if it does not exist. It
-// fails at once with kind NotConnected while the OST is down.
+// ObjectState returns the Version and the Mtime of LastChange.
 func (s *Set) ObjectState(ctx context.Context, st layout.Stripe) (version uint64, mtime attr.Time, err error) {
 	last, err := s.LastChange(ctx, st)
 	return last.Version, last.Mtime, err
@@ -89,7 +88,8 @@ type LastChange struct {
 	Mtime            attr.Time
 }
 
-// LastChange is ObjectState with the version of the last change by a client.
+// LastChange includes what clients have written to the object, and is zero if that does not exist. It fails at once with kind
+// NotConnected while the OST is down.
 func (s *Set) LastChange(ctx context.Context, st layout.Stripe) (LastChange, error) {
 	o := s.find(st.OST)
 	if o == nil || !o.up.Load() {

@@ -281,22 +281,21 @@ func (o *OST) serveGlimpse(e *env.Env, x *target.Export, c *rpc.Call) error {
 	return err
 }
 
-// versionFor has the data version that a peer hears. A client may ask under a lock of its own. An MDT gets none, and asks because it is about to
+// versionFor returns an object's attributes for a peer that asks for its data version. A client may ask under a lock of its own. An MDT gets none, and asks because it is about to
 // give the object to another file: so what clients have written and not sent yet is written back before, under a local one.
 func (o *OST) versionFor(ctx context.Context, e *env.Env, x *target.Export, id fid.ObjectID) (ofd.Attr, error) {
 	if peerOf(x).isMount() {
-		return o.dataVersion(e, id)
+		return o.versionedAttr(e, id)
 	}
 	if err := o.lock(ctx, e, x, wanted{id: id, ext: extent.Extent{End: extent.EOF}}); err != nil {
 		return ofd.Attr{}, err
 	}
 	defer o.unlock(e)
-	return o.dataVersion(e, id)
+	return o.versionedAttr(e, id)
 }
 
-// dataVersion has the number of the newest change of an object's data: of a replay, the one of then. It is kept with the record, so that it stays
-// the same until the next change, whatever starts and stops meanwhile. 0 is an object that was never written, or is not there.
-func (o *OST) dataVersion(e *env.Env, id fid.ObjectID) (ofd.Attr, error) {
+// versionedAttr returns the attributes of an object, or of its version in a snapshot. They are zero if it does not exist.
+func (o *OST) versionedAttr(e *env.Env, id fid.ObjectID) (ofd.Attr, error) {
 	ob, err := o.versions.open(e, id)
 	if errors.Is(err, status.NotExist) {
 		return ofd.Attr{}, nil

@@ -16,7 +16,7 @@
 //   - search: to read all inodes for the entries of a damaged range (relink.go).
 //   - index: the inodes by the OSTs that they need, and the number of files of each shape (index.go). It is derived from the inodes, and is
 //     absent, partial or complete. To discard it is to make it absent; Index.Build then makes it anew.
-//   - alias: an inode as a snapshot has it (alias.go). keeper: the inode of a removed file whose objects a snapshot needs (keeper.go).
+//   - alias: an inode as a snapshot has it (alias.go). keeper: an inode that has the objects of a removed or emptied file for a snapshot (keeper.go).
 //   - data ID: names a set of objects. Its home is the inode that has them now. An alias has its data ID from the snapshot, and the places
 //     of its objects from the home.
 //   - writer: a client that may hold bytes of a file which the size in its record does not count. size report: its statement of size and times.

@@ -57,7 +57,10 @@ func (r *Retention) completeRetirement(list *history.List, of *retirement) {
 	}
 	objects := n.Layout
 	n.Layout = nil
-	t.SetLayout(n, objects) // The index and the heal queue do not know the keeper yet.
+	t.SetLayout(n, objects)          // The index and the heal queue do not know the keeper yet.
+	if layout.IsUnsettled(objects) { // Any doubt about the copies was noted under the file's FID.
+		t.SetHealEntry(n.FID, record.HealCompare)
+	}
 	r.keep(list, n)
 	t.Tx.Put(t.NS.Snapshots.Tables.Homes(), t.key(n.DataID()), t.key(n.FID))
 	if len(list.Shown()) < len(list.All) {

@@ -25,7 +25,7 @@ func (t *Txn) PutNextSequence(next fid.Seq) {
 	t.Tx.Put(t.NS.Tables.Sequence, key, v)
 }
 
-// TakeSequence publishes, in a transaction of its own, that next is handed out to a repair.
+// TakeSequence publishes, in a transaction of its own, that next is handed out to the MDT itself.
 func (t *Txn) TakeSequence(next fid.Seq) error {
 	if next >= fid.SeqLast {
 		return status.Errorf(status.NoSpace, "mdt: all sequences are handed out")
@@ -33,7 +33,7 @@ func (t *Txn) TakeSequence(next fid.Seq) error {
 	t.Begin(Origin{})
 	t.PutNextSequence(next + 1)
 	if _, err := t.Publish(); err != nil {
-		return fmt.Errorf("mdt: repair: %w", err)
+		return fmt.Errorf("mdt: taking a sequence: %w", err)
 	}
 	return nil
 }

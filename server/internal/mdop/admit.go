@@ -20,8 +20,10 @@ const (
 	Reserve
 	// Unthrottled is for a change that can neither wait nor be refused, such as the close of an evicted client's file.
 	Unthrottled
-	// Freeing is Reserve for a removal, a truncate or an open for writing that somebody asks for. CheckRemoval or CheckWriter must follow.
+	// Freeing is Reserve for a removal that somebody asks for. CheckRemoval must follow.
 	Freeing
+	// Writing is Freeing for a truncate or an open for writing, for which the trash gives way first. CheckWriter must follow.
+	Writing
 )
 
 // Reclaimer frees space on a full device. The trash is one.
@@ -55,7 +57,9 @@ func (o *Op) Admit(ctx context.Context, room Room) (err error) {
 	case room == Reserve:
 		err = dev.Throttle(ctx, true)
 	case room == Freeing:
-		err = o.throttleFreeing(ctx)
+		err = o.throttleFreeing(ctx, func(ctx context.Context) error { return dev.Throttle(ctx, false) })
+	case room == Writing:
+		err = o.throttleFreeing(ctx, o.throttleReclaiming)
 	default:
 		err = o.throttleReclaiming(ctx)
 	}
@@ -89,16 +93,16 @@ func (o *Op) CheckWriter(n *record.Inode, truncates bool) error {
 	return nil
 }
 
-// throttleFreeing takes of the reserve only if it has to, and notes that if snapshots may keep what the operation removes.
-func (o *Op) throttleFreeing(ctx context.Context) error {
-	dev := o.core.Device
+// throttleFreeing takes of the reserve only if it has to, and notes that if snapshots may keep what the operation changes.
+// outsideReserve is the first attempt then.
+func (o *Op) throttleFreeing(ctx context.Context, outsideReserve func(context.Context) error) error {
 	if o.Txn.NS.Snapshots.List().Retains() {
-		if err := dev.Throttle(ctx, false); !errors.Is(err, store.ErrNoSpace) {
+		if err := outsideReserve(ctx); !errors.Is(err, store.ErrNoSpace) {
 			return err
 		}
 		o.inReserve = true
 	}
-	return dev.Throttle(ctx, true)
+	return o.core.Device.Throttle(ctx, true)
 }
 
 func (o *Op) throttleReclaiming(ctx context.Context) error {

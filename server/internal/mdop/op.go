@@ -28,7 +28,7 @@ type Op struct {
 
 	core     *Core
 	admitted bool
-	// inReserve says that a removal was admitted on a full device that has snapshots.
+	// inReserve says that Freeing or Writing was admitted on a full device that has snapshots.
 	inReserve bool
 	// compound says that BeginCompound has started the transaction.
 	compound bool

@@ -47,6 +47,8 @@ func scenarios() map[string]scenario {
 		"no writer waits for what a snapshot holds back": {hosts: 3, run: (*run).writeBehindHeldCoding},
 		"room in the trash counts for all":               {hosts: 3, trash: true, run: (*run).workBesideFullTrash},
 		"unreadable file is replaced under a snapshot":   {hosts: 5, run: (*run).replaceUnreadable},
+		"restore finds a thaw behind a migration":        {hosts: 3, run: (*run).restoreAfterThawAndMigration},
+		"restore takes back a keeper's objects":          {hosts: 3, run: (*run).restoreAfterEmptying},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
@@ -80,6 +82,13 @@ func (r *run) overwrite(at string) {
 	f, err := r.mounts[0].open(background, users()[0], at, syscall.O_WRONLY)
 	r.succeed("open", err)
 	r.writeAndClose(f, r.model.Live[at], 0, r.randomBytes(maxFileBytes))
+}
+
+func (r *run) empty(at string, byOpen bool) {
+	defer r.bounded("truncate")()
+	r.succeed("truncating "+at, r.mounts[0].truncate(users()[0], at, 0, byOpen))
+	i := r.model.Live[at]
+	r.model.Change(i, i.Content.Truncate(0))
 }
 
 func (r *run) codeFiles(paths []string) {
@@ -160,7 +169,7 @@ func (r *run) fillUnderHeldTrash() {
 
 func (r *run) removeOnFullMDT() {
 	small := striping{onMDT: true, stripes: 1, copies: 1}
-	held := r.putFiles(1, small)
+	held := append(r.putFiles(1, small), r.putFiles(1, striping{stripes: 1, copies: 2})...)
 	name := r.takeSnapshot()
 	unheld := r.putFiles(1, small)
 	r.model.Fail(r.hosts[0].name, model.MDTFull)
@@ -172,8 +181,10 @@ func (r *run) removeOnFullMDT() {
 		err = r.mounts[0].truncate(users()[0], held[0], 0, byOpen)
 		r.expect(status.Errno(err) == syscall.ENOSPC, "truncating a file of a snapshot gives %v; want ENOSPC", err)
 	}
-	_, err = r.mounts[0].open(background, users()[0], held[0], syscall.O_WRONLY)
-	r.expect(status.Errno(err) == syscall.ENOSPC, "opening a file of a snapshot for writing gives %v; want ENOSPC", err)
+	for _, at := range held {
+		_, err = r.mounts[0].open(background, users()[0], at, syscall.O_WRONLY)
+		r.expect(status.Errno(err) == syscall.ENOSPC, "opening %s of a snapshot for writing gives %v; want ENOSPC", at, err)
+	}
 	r.succeed("truncating another file", r.mounts[0].truncate(users()[0], unheld[0], maxFileBytes, false))
 	r.unlinkFiles(unheld)
 	r.dropSnapshot(name)
@@ -375,17 +386,44 @@ func (r *run) replaceUnreadable() {
 	}
 	time.Sleep(time.Minute)
 	for n, at := range paths {
-		done := r.bounded("truncate")
-		r.succeed("truncating "+at, r.mounts[0].truncate(users()[0], at, 0, n%2 == 0))
-		done()
-		i := r.model.Live[at]
-		r.model.Change(i, i.Content.Truncate(0))
+		r.empty(at, n%2 == 0)
 		r.overwrite(at)
 	}
 	r.recover()
 	r.codeFiles(paths)
 	r.takeSnapshot()
-	r.succeed("truncating again", r.mounts[0].truncate(users()[0], paths[0], 0, true))
-	i := r.model.Live[paths[0]]
-	r.model.Change(i, i.Content.Truncate(0))
+	r.empty(paths[0], true)
+}
+
+// restoreAfterThawAndMigration has the thawed objects of the backup's files belong to keepers.
+func (r *run) restoreAfterThawAndMigration() {
+	paths := r.putFiles(3, twoPlusOne())
+	r.codeFiles(paths)
+	r.takeSnapshot()
+	r.backUp()()
+	plain := striping{stripes: 1, copies: 2}
+	for _, at := range paths {
+		r.overwrite(at)
+		r.succeed("migrating "+at, r.mounts[0].migrate(at, plain.template()))
+		r.model.Migrate(r.model.Live[at], plain.survives())
+	}
+	time.Sleep(quietTime)
+	r.restoreWithout(nil, nil)
+	r.readSnapshotsEarly()
+}
+
+func (r *run) restoreAfterEmptying() {
+	s := twoPlusOne()
+	s.mirroredHead = true
+	paths := r.putFiles(3, s)
+	r.codeFiles(paths)
+	r.takeSnapshot()
+	r.backUp()()
+	for _, at := range paths {
+		r.empty(at, true)
+		r.overwrite(at)
+	}
+	time.Sleep(quietTime)
+	r.restoreWithout(nil, nil)
+	r.readSnapshotsEarly()
 }

@@ -25,8 +25,8 @@ func (n *Inode) SetDataID(e *env.Env, id fid.FID) {
 	}
 }
 
-// Kept is what a keeper knows of itself. A keeper is the inode of a removed file whose objects a snapshot still needs. It
-// has no name, belongs to root, and has nothing but the layout. Its section is big-endian:
+// Kept is what a keeper knows of itself. A keeper is the inode of a removed or emptied file whose objects a snapshot still needs.
+// It has no name, belongs to root, and has nothing but the layout. Its section is big-endian:
 //
 //	0  4  epoch
 //	4  8  bytes
