@@ -24,6 +24,5 @@ func (q *request) commitNewWriter(r *wirepb.EntryReply) error {
 	if err := q.commitGranted(r); err != nil {
 		return err
 	}
-	q.h.ops.Sharing.Stats.Waits.Inc()
 	return target.Status(q.layouts.commitAll())
 }
