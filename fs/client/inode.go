@@ -256,7 +256,8 @@ func (in *inode) attach(ctx context.Context, e *mdc.Entry) error {
 	if !file.Whole() {
 		in.c.mdts.Unpin(e) // It may ask for its layout.
 	}
-	if known {
+	// A coded file that is being emptied loses its objects, so it must not wait for their sizes.
+	if beingEmptied := e.Attr.Size == 0 && file.HasSeal(); known || beingEmptied {
 		return nil
 	}
 	return in.learnSize(ctx, file, &e.Attr)

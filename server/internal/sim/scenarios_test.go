@@ -376,7 +376,7 @@ func (r *run) workBesideFullTrash() {
 func (r *run) replaceUnreadable() {
 	s := twoPlusOne()
 	s.mirroredHead = true
-	paths := append(r.putFiles(5, twoPlusOne()), r.putFiles(5, s)...)
+	paths := append(r.putFiles(5, twoPlusOne()), r.putFiles(20, s)...) // Some have both copies of their first bytes on the OSTs that stop.
 	r.codeFiles(paths)
 	r.takeSnapshot()
 	for _, h := range r.hosts[3:] {
