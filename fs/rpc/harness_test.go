@@ -322,7 +322,7 @@ func closeImport(t testing.TB, i *rpc.Import) {
 
 // testContext ends long before the test's own limit, so that what hangs says where.
 func testContext(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }

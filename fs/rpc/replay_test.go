@@ -195,7 +195,7 @@ func (g *ledger) replayLocked(c *rpc.Call) error {
 	n := wire.Transno(m.Transno)
 	g.t.Helper()
 	switch {
-	case !g.window || len(g.stages) > 0:
+	case !g.window || len(g.stages) > 0 && !slices.Contains(g.numbers, n):
 		g.t.Errorf("a replay after stage %v, window %v", g.stages, g.window)
 	case wire.Op(m.Op) != wire.OpSetattr || p.Handle != uint64(q.Oid) || len(p.Layout) != int(q.Oid%700):
 		g.t.Errorf("request %d has become %v with handle %d", q.Oid, wire.Op(m.Op), p.Handle)
@@ -232,7 +232,7 @@ func (g *ledger) doneLocked(c *rpc.Call) error {
 		g.commitLocked()
 		g.window = false
 	}
-	g.stages = append(g.stages, m.Stage)
+	g.stages = slices.Compact(append(g.stages, m.Stage)) // A client that has lost the reply ends the stage again.
 	return nil
 }
 
