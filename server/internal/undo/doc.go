@@ -28,7 +28,8 @@
 //
 // Saving a long range takes steps, between which cuts may fall (zeroing.go). The change counts as made when it began: the
 // old bytes are saved once, for the snapshots before that, and later snapshots get what the object will have afterwards. A
-// change of several objects begins with its reservation, and saves its images ahead (reserve.go).
+// change of several objects begins with its reservation, and saves its images ahead (reserve.go). If the reservation
+// ends early, those images make room for the ones that a later snapshot needs (unchanged.go).
 //
 // # Invariants
 //

@@ -282,16 +282,27 @@ func (p *past) note(seg *segment, before int64) {
 	p.changed = append(p.changed, seg)
 }
 
-// drop removes images from seg, and frees their space.
+// drop removes images that no snapshot reads from seg, and frees their space.
 func (p *past) drop(seg *segment, blocks *Blocks) error {
+	before := seg.dataBytes()
+	p.forget(seg, blocks)
+	if seg.dataBytes() == before {
+		return nil
+	}
+	return p.punch(seg, blocks)
+}
+
+// forget removes images from the record seg, and leaves their bytes.
+func (p *past) forget(seg *segment, blocks *Blocks) {
 	before := seg.dataBytes()
 	for first, end := range blocks.runs {
 		clear(seg.kinds[first:end])
 	}
 	p.note(seg, before)
-	if seg.dataBytes() == before {
-		return nil
-	}
+}
+
+// punch frees the space that blocks of seg take in the undo file.
+func (p *past) punch(seg *segment, blocks *Blocks) error {
 	f, err := p.file(seg.epoch, false)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil

@@ -398,3 +398,39 @@ func TestReservedChangeNeedsNoRoom(t *testing.T) {
 		})
 	}
 }
+
+// usedBytes is what the object and its undo files take on the disk.
+func (r *rig) usedBytes() int64 {
+	disk, err := r.dev.Statfs()
+	must(r.t, err)
+	return int64(disk.Total - disk.Free)
+}
+
+// A restart ends the reservation, so that a snapshot which was cut meanwhile needs the old bytes too. The disk may be full by then.
+func TestChangeNeedsNoRoomAfterItsReservationIsLost(t *testing.T) {
+	for name, change := range zeroings(fid.ObjectID{ID: 1}) {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			size := r.fillForZeroing()
+			r.cut()
+			r.write(1<<20, bytes.Repeat([]byte{99}, 1<<20)) // These images differ from the object, and have to stay.
+			r.cut()
+			r.Reserve(r.id, change.Extent)
+			must(t, r.SaveAhead(t.Context(), env.New(), r.id, change.Extent))
+			r.losePower(true)
+			r.cut()
+			held, used := r.heldBytes(), r.usedBytes()
+			change.Reserved = true
+			_, err := r.ofd.Writer.Change(t.Context(), env.New(), &change)
+			must(t, err)
+			if more := r.heldBytes() - held; more != 0 {
+				t.Errorf("the change has saved %d more bytes", more)
+			}
+			if freed := used - r.usedBytes(); freed < size-2<<20 {
+				t.Errorf("the change has freed %d bytes of %d", freed, size)
+			}
+			r.losePower(true)
+			r.verifyWhole()
+		})
+	}
+}

@@ -60,7 +60,7 @@ func (z *zeroing) saveAll(ctx context.Context) error {
 		}
 		step, err := z.nextStep(&rest)
 		if err == nil {
-			err = z.s.save(z.e, z.ob, saving{runs: []extent.Extent{step}, zeroes: true, upTo: z.began})
+			err = z.saveStep(step)
 		}
 		if err == nil && rest.Empty() {
 			return nil
@@ -76,6 +76,14 @@ func (z *zeroing) saveAll(ctx context.Context) error {
 			z.onStep()
 		}
 	}
+}
+
+func (z *zeroing) saveStep(step extent.Extent) error {
+	what := saving{runs: []extent.Extent{step}, zeroes: true, upTo: z.began}
+	if err := z.s.dropUnchanged(z.e, z.ob, what); err != nil {
+		return err
+	}
+	return z.s.save(z.e, z.ob, what)
 }
 
 // madeAllCutsAfter reports whether the OST has itself made each cut above an epoch.
