@@ -14,6 +14,7 @@ import (
 )
 
 // census counts all files as they fare in one view. The MDT keeps it exact as layouts change; a view that differs needs a new one.
+// It goes by the rule of layout.ReadableFrom, but knows no sizes, and so takes each stripe to have bytes.
 type census struct {
 	view *view
 	stop context.CancelFunc
@@ -66,19 +67,18 @@ func (c *census) addLocked(l *layout.Layout, n int64) {
 				c.objects[o.OST] += n
 			}
 		}
-		for k, primary := range component.Stripes {
-			if len(component.Mirrors) > 0 {
-				s := stripe{component, layout.StripeIndex(k), component.Mirrors, component.CopiesOf(layout.StripeIndex(k))}
-				usable, apart := c.addStripeLocked(s, n)
-				copies, hosts = min(copies, usable), min(hosts, apart)
-				if usable < len(s.mirrors) {
-					degraded, unplaced = true, unplaced || c.view.unplaced(s, false)
-					noDomain = noDomain || unplaced && c.view.unplaced(s, true)
-				}
-			} else if c.view.osts[primary.OST].up {
-				copies, hosts = min(copies, 1), min(hosts, 1)
-			} else {
-				copies, hosts = 0, 0
+		for k := range layout.StripeIndex(len(component.Stripes)) {
+			usable := component.CopiesOfStripe(k, c.view.isUp)
+			copies = min(copies, usable)
+			if len(component.Mirrors) == 0 {
+				hosts = min(hosts, usable)
+				continue
+			}
+			s := stripe{component, k, component.Mirrors, component.CopiesOf(k)}
+			hosts = min(hosts, c.addStripeLocked(s, n))
+			if usable < len(s.mirrors) {
+				degraded, unplaced = true, unplaced || c.view.unplaced(s, false)
+				noDomain = noDomain || unplaced && c.view.unplaced(s, true)
 			}
 		}
 	}
@@ -96,15 +96,14 @@ func (c *census) addLocked(l *layout.Layout, n int64) {
 	count(&c.unsettled, l.Unsettled)
 }
 
-// addStripeLocked counts the objects of a mirrored stripe, and returns its usable copies and the number of their hosts.
-func (c *census) addStripeLocked(s stripe, n int64) (usable, hosts int) {
+// addStripeLocked counts the objects of a mirrored stripe, and returns the number of hosts that its usable copies have.
+func (c *census) addStripeLocked(s stripe, n int64) (hosts int) {
 	names := make([]string, 0, layout.MaxCopies)
 	for _, o := range s.copies {
 		switch ost := c.view.osts[o.OST]; {
 		case !ost.up:
 			c.copies[o.OST] += n
 		case inSync(o):
-			usable++
 			if !slices.Contains(names, ost.Host) {
 				names = append(names, ost.Host)
 			}
@@ -113,8 +112,10 @@ func (c *census) addStripeLocked(s stripe, n int64) (usable, hosts int) {
 			}
 		}
 	}
-	return usable, len(names)
+	return len(names)
 }
+
+func (v *view) isUp(o layout.Copy) bool { return v.osts[o.OST].up }
 
 // unplaced reports whether a mirror of the stripe has no copy that is or can become usable where it is, and no OST for a new one.
 // With ifRoom it takes full OSTs to have room.

@@ -75,11 +75,11 @@ func (c *census) addSetLocked(component *layout.Component, set layout.Set, n int
 			c.crowded[o.OST] += n
 		}
 	}
-	spare, lacking := len(hosts)-int(set.Data), set.Domains()-len(hosts)
-	if spare < 0 {
+	copies, lacking := component.CopiesOfSet(set, c.view.isUp), set.Domains()-len(hosts)
+	if copies == 0 {
 		return setCount{degraded: true}
 	}
-	count = setCount{copies: spare + 1, hosts: spareHosts(hosts, spare) + 1, degraded: lacking > 0}
+	count = setCount{copies: copies, hosts: spareHosts(hosts, copies-1) + 1, degraded: lacking > 0}
 	if count.degraded {
 		free := func(o ostState) bool { return !slices.Contains(domains, o.Domain) }
 		count.unplaced = c.view.countDomains(component, func(o ostState) bool { return free(o) && o.open && !o.tight }) < lacking
