@@ -103,9 +103,8 @@ func (r *round) spliced(ctx context.Context) error {
 			if err != nil && !errors.Is(err, store.ErrNotFound) {
 				return err
 			}
-			version, mtime, err := ost.DecodeLastChange(v)
-			written, _ := ofd.DecodeWrittenVersion(v) // It fails as the call above does.
-			s.Spliced = err == nil && s.Changed(o, version, written, mtime)
+			last, err := ofd.DecodeLastChange(v)
+			s.Spliced = err == nil && s.Changed(o, last.DataVersion, last.WrittenVersion, last.Mtime)
 		}
 		if !s.Spliced {
 			return nil

@@ -7,5 +7,6 @@ import (
 
 // DecodeLastChange reads the data version and the mtime from the value of an object's record.
 func DecodeLastChange(v []byte) (version uint64, mtime attr.Time, err error) {
-	return ofd.DecodeLastChange(v)
+	last, err := ofd.DecodeLastChange(v)
+	return last.DataVersion, last.Mtime, err
 }

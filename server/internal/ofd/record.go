@@ -265,18 +265,17 @@ func DecodeObject(k, v []byte) (Summary, error) {
 	}, nil
 }
 
-// DecodeLastChange reads the data version and the mtime from a value of TableObjects.
-func DecodeLastChange(v []byte) (version uint64, mtime attr.Time, err error) {
-	var r record
-	err = r.parse(v)
-	return r.upTo, r.mtime, err
+// LastChange is the fields of an Attr that tell of an object's last change.
+type LastChange struct {
+	DataVersion, WrittenVersion uint64
+	Mtime                       attr.Time
 }
 
-// DecodeWrittenVersion reads Attr.WrittenVersion from a value of TableObjects.
-func DecodeWrittenVersion(v []byte) (uint64, error) {
+// DecodeLastChange reads a value of TableObjects.
+func DecodeLastChange(v []byte) (LastChange, error) {
 	var r record
 	err := r.parse(v)
-	return r.writtenVersion(r.upTo), err
+	return LastChange{DataVersion: r.upTo, WrittenVersion: r.writtenVersion(r.upTo), Mtime: r.mtime}, err
 }
 
 // writtenVersion is Attr.WrittenVersion of an object with a data version.

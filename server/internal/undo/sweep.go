@@ -250,8 +250,8 @@ func (s *Store) suspects(e *env.Env, st *state, from []byte) (page []fid.ObjectI
 			return false
 		}
 		id, _ := ofd.ParseObjectKey(key)
-		version, _, _ := ofd.DecodeLastChange(value)
-		unchanged := header{transno: version}
+		last, _ := ofd.DecodeLastChange(value)
+		unchanged := header{transno: last.DataVersion}
 		if slices.ContainsFunc(st.cuts, func(c Cut) bool {
 			return (c.Part != Confirmed || len(st.losses) > 0) && !st.isSound(id, &c, &unchanged)
 		}) {
