@@ -3,6 +3,7 @@ package mdt
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
@@ -129,7 +130,20 @@ func (q *request) mayMirror(verb wirepb.MirrorRequest_Verb) error {
 }
 
 // changeMirrors serves SET and SPLIT of q.child.
+// A writer may give one component after the other its objects meanwhile, and the change is planned anew each time.
 func (q *request) changeMirrors(m *wirepb.MirrorRequest) error {
+	for range layout.MaxComponents {
+		if err := q.tryChangeMirrors(m); !errors.Is(err, heal.ErrPlanOutdated) {
+			return err
+		}
+		if err := q.op.Txn.Get(q.child.FID, &q.child); err != nil {
+			return err
+		}
+	}
+	return heal.ErrPlanOutdated
+}
+
+func (q *request) tryChangeMirrors(m *wirepb.MirrorRequest) error {
 	template := &q.layouts.wish
 	if err := template.Decode(m.Layout); err != nil {
 		return err

@@ -491,3 +491,17 @@ func TestWidestMirroredFile(t *testing.T) {
 		t.Errorf("%d objects", len(c.copies(f)))
 	}
 }
+
+// A writer gives a component its objects between the MDT's first look at the file and its change.
+func TestMirrorsAreAddedBesideAWriter(t *testing.T) {
+	c := newCluster(t)
+	cl := c.client()
+	f := cl.must(fid.Root, "f", reg|0o644, withLayout(withMirrors(onMDT(64<<10), 1, 2)), withOpen(posix.OWronly))
+	c.h.Healing().SetHooks(HealHooks{CheckRemoval: func(context.Context, *HealFile, *layout.Layout) ([]layout.Stripe, error) {
+		return nil, errorOf(cl.intent(root, f, 0, mib))
+	}})
+	succeeds(t, c.client().mirror(root, f, wirepb.MirrorRequest_SET, withMirrors(onMDT(64<<10), 1, 2, 3), fid.FID{}))
+	if now := c.file(f).Layout.Components[1]; len(now.Stripes) == 0 || len(now.Mirrors) != 3 {
+		t.Errorf("the file has %+v; want objects and 3 mirrors", now)
+	}
+}

@@ -156,10 +156,13 @@ func (g *Files) inheritFile(ctx context.Context, id quota.ID, f fid.FID) {
 // Copied says that the mover has written so many bytes of a new copy of f, which its OST charges from now on.
 func (g *Files) Copied(f fid.FID, bytes int64) { g.reserved.consume(f, bytes) }
 
+// ErrPlanOutdated refuses a MirrorChange whose file has got more objects, or other mirrors, since it was read. Its kind is Busy.
+var ErrPlanOutdated = status.Errorf(status.Busy, "mdt: the file's mirrors have changed meanwhile: try again")
+
 // checkReserved refuses a template that adds more mirrors to the locked inode than reserve has seen.
 func (c *MirrorChange) checkReserved(locked *record.Inode) error {
 	if addedMirrors(locked, c.template) > addedMirrors(c.seen, c.template) && layout.IsMirrored(c.seen.Layout) {
-		return status.Errorf(status.Busy, "mdt: the mirrors of %v have changed meanwhile: try again", locked.FID)
+		return ErrPlanOutdated
 	}
 	return nil
 }

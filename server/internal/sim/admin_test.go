@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/maintenance"
@@ -158,10 +157,6 @@ func (r *run) addMirror() func() {
 			return append(mirrors, layout.Mirror{ID: mirrors[len(mirrors)-1].ID + 1})
 		}
 		err := m.setMirrors(r.fidOf(i), extend)
-		if status.Of(err) == status.Busy { // The MDT says "try again" if the writer has just given the file more objects.
-			r.note("  it is repeated after: %v", err)
-			err = m.setMirrors(r.fidOf(i), extend)
-		}
 		if err != nil && i.Survives == 0 { // For a while after an eviction, the MDT refuses files of one copy.
 			r.note("  it fails: %v", err)
 			return
