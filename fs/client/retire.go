@@ -158,7 +158,7 @@ func (c *Client) retireNow(in *inode) bool {
 	in.again = false
 	file, plain := in.file, !in.gone && in.knowsLocked()
 	in.mu.Unlock()
-	if !plain || file.Dirty() != 0 || !file.Usage().Sure {
+	if !plain || file.Dirty() != 0 || !file.Usage().Sure || file.IsShortened() {
 		return false
 	}
 	err := file.FlushButCargo(c.past)
@@ -223,7 +223,12 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 	} else if file != nil {
 		ctx, cancel := context.WithTimeout(c.ctx, slice)
 		err = file.FlushButCargo(ctx)
-		if knew = err == nil && in.knows(); knew {
+		if err == nil {
+			if sizeErr = in.awaitShortening(ctx, file); sizeErr != nil {
+				err = ctx.Err()
+			}
+		}
+		if knew = err == nil && sizeErr == nil && in.knows(); knew {
 			if sizeErr = file.SettleBlocks(ctx); sizeErr != nil {
 				err = ctx.Err()
 			}
@@ -231,7 +236,7 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 		cancel()
 	}
 	var sized *lov.Sizes
-	if err == nil && file != nil && !gone && !knew {
+	if err == nil && sizeErr == nil && file != nil && !gone && !knew {
 		// Others write the file too, so the OSTs say how long it is; the MDT believes the longest of the last reports.
 		ctx, cancel := context.WithTimeout(c.ctx, lateSlice)
 		var seen lov.Sizes
@@ -249,6 +254,17 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 		c.log.Warn("the last close of a file is reported without its size", "fid", in.fid, "err", sizeErr)
 	}
 	return c.retired(in, err, knew && sizeErr == nil, sized)
+}
+
+// awaitShortening waits until the file's truncates are on the OSTs' disks. If they cannot be, the mount no longer vouches for the size.
+func (in *inode) awaitShortening(ctx context.Context, file *lov.File) error {
+	err := file.AwaitShortening(ctx, in.c.ctx)
+	if err != nil && !errors.Is(err, ctx.Err()) {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.loseSizeLocked()
+	}
+	return err
 }
 
 // retired ends a file's retirement with the report. err says that data was lost, sized what the OSTs told of the size, nil when they were not

@@ -188,19 +188,28 @@ func (f *File) Sync(ctx context.Context) error {
 		return err
 	}
 	lost := f.TakeError()
-	if v.volatile {
-		err = f.syncCurrent(ctx)
-	} else if err = v.sync(ctx); err != nil && v.outlived() {
-		// The file was moved since its last read or write here. What counts is where it is now.
-		if v, err = f.use(ctx, extent.Extent{}, extent.Extent{}); err == nil {
-			f.done(v)
-			err = v.sync(ctx)
-		}
-	}
+	err = f.syncObjects(ctx, v)
 	if lost != nil {
 		return lost
 	}
 	return err
+}
+
+// syncObjects makes durable what the OSTs have of the file, whose view was v.
+func (f *File) syncObjects(ctx context.Context, v *view) error {
+	if v.volatile {
+		return f.syncCurrent(ctx)
+	}
+	if err := v.sync(ctx); err == nil || !v.outlived() {
+		return err
+	}
+	// The file was moved since its last read or write here. What counts is where it is now.
+	v, err := f.use(ctx, extent.Extent{}, extent.Extent{})
+	if err != nil {
+		return err
+	}
+	f.done(v)
+	return v.sync(ctx)
 }
 
 func (v *view) sync(ctx context.Context) error {

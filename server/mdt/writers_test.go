@@ -41,3 +41,21 @@ func TestNoCrashBringsBackTheSizeOfBeforeAWriter(t *testing.T) {
 		})
 	}
 }
+
+// After a swap, the writer of one file changes the objects of the other.
+func TestNoCrashBringsBackTheSizeOfBeforeASwap(t *testing.T) {
+	c := newCluster(t, func(c *cluster) { c.ivl = -1 })
+	cl := c.client()
+	written, _ := cl.written("written", 5, oneStripe())
+	closed, _ := cl.written("closed", 7, oneStripe())
+	if _, err := cl.open(root, written, posix.OWronly); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := cl.swap(root, written, closed); err != nil {
+		t.Fatal(err)
+	}
+	c.restart(true)
+	if r, err := c.client().getattr(closed); err != nil || r.Attr.SizeValid {
+		t.Errorf("after the crash: %v, error %v; want a size that is not valid", r.GetAttr(), err)
+	}
+}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"syscall"
@@ -12,6 +13,7 @@ import (
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/simdisk"
 	"github.com/strakefs/strake/server"
+	"github.com/strakefs/strake/server/check"
 	"github.com/strakefs/strake/server/internal/sim/model"
 )
 
@@ -389,26 +391,61 @@ func (r *run) blackOut() func() {
 		return nil
 	}
 	return func() {
+		if r.chance(25) {
+			r.shortenBeforeBlackOut(at, r.drawOffset(i.Content.Size()), r.upTo(4*time.Second))
+			return
+		}
 		reached := oneOf(r, onlyWritten, closed, synced, synced)
 		w := r.beginWrite(at, reached)
 		time.Sleep(r.upTo(4 * time.Second))
-		r.note("FAULT: power cut of all hosts")
-		r.mayHaveOrphans = true
-		var services []*service
-		for _, h := range r.hosts {
-			services = append(services, h.services()...)
-		}
-		r.stop(powerCut, services...)
-		for _, m := range r.mounts {
-			m.kill(powerCut)
-		}
 		r.endWrite(w, reached == synced)
-		r.boot(r.hosts...)
-		for _, m := range r.mounts {
-			r.connect(m)
-		}
-		r.awaitWhole()
-		r.checkIsClean()
-		r.recover()
+		r.cutAllPower()
 	}
+}
+
+func (r *run) shortenBeforeBlackOut(at string, size int, pause time.Duration) {
+	r.syncMounts()
+	m := r.anyMount()
+	i := r.model.Live[at]
+	done := r.bounded("truncate")
+	r.note("%v: truncates %s from %d to %d bytes", m, at, i.Content.Size(), size)
+	r.succeed("truncate", m.truncate(i.Owner, at, size, false))
+	done()
+	r.model.Change(i, i.Content.MaybeShorten(size))
+	time.Sleep(pause)
+	r.cutAllPower()
+}
+
+func (r *run) cutAllPower() {
+	r.note("FAULT: power cut of all hosts")
+	r.mayHaveOrphans = true
+	var services []*service
+	for _, h := range r.hosts {
+		services = append(services, h.services()...)
+	}
+	r.stop(powerCut, services...)
+	for _, m := range r.mounts {
+		m.kill(powerCut)
+	}
+	r.boot(r.hosts...)
+	for _, m := range r.mounts {
+		r.connect(m)
+	}
+	r.awaitWhole()
+	if found := r.check(r.mounts[0], false); len(found) > 0 {
+		r.repairLostEnd(found)
+	}
+	r.recover()
+}
+
+// repairLostEnd follows the manual after a crash has lost the end of a write that was closed without fsync. The MDT may have the size
+// that the writer reported. It must never have a smaller size than the objects, whose hidden bytes an extension would show.
+func (r *run) repairLostEnd(found []check.Finding) {
+	var onMDT, onOSTs int
+	_, err := fmt.Sscanf(found[0].Detail, "the MDT's size of %d counts, the objects say %d", &onMDT, &onOSTs)
+	if len(found) > 1 || found[0].Kind != check.KindSize || err != nil || onMDT < onOSTs {
+		r.fail(checkFinds, "%+v", found)
+	}
+	r.check(r.mounts[0], true)
+	r.checkIsClean()
 }

@@ -49,6 +49,7 @@ func scenarios() map[string]scenario {
 		"unreadable file is replaced under a snapshot":   {hosts: 5, run: (*run).replaceUnreadable},
 		"restore finds a thaw behind a migration":        {hosts: 3, run: (*run).restoreAfterThawAndMigration},
 		"restore takes back a keeper's objects":          {hosts: 3, run: (*run).restoreAfterEmptying},
+		"power cut hides no bytes behind a size":         {hosts: 3, run: (*run).shortenAndCutPower},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
@@ -426,4 +427,10 @@ func (r *run) restoreAfterEmptying() {
 	time.Sleep(quietTime)
 	r.restoreWithout(nil, nil)
 	r.readSnapshotsEarly()
+}
+
+// shortenAndCutPower cuts the power when the MDT has committed, and the OSTs would not have yet by themselves.
+func (r *run) shortenAndCutPower() {
+	paths := r.putFiles(1, striping{stripes: 3, copies: 1})
+	r.shortenBeforeBlackOut(paths[0], 1000, time.Second)
 }

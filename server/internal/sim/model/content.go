@@ -47,6 +47,13 @@ func (c Content) Truncate(size int) Content {
 	return next
 }
 
+// MaybeShorten is the content after a truncate to a smaller size, of which any part may have been lost.
+func (c Content) MaybeShorten(size int) Content {
+	shortened := c.Truncate(size)
+	older := slices.Concat(c.older, shortened.older, [][]byte{shortened.latest})
+	return Content{latest: c.latest, older: older, minSize: min(c.minSize, size)}
+}
+
 // AfterFailedTruncate is the content after a truncate to the size wanted has failed, and the file was found with another size.
 // A file may have come part of the way, but what is left of it keeps its bytes.
 func (c Content) AfterFailedTruncate(wanted, found int) (Content, error) {
