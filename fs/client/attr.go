@@ -93,7 +93,7 @@ func (c *Client) fillStat(ctx context.Context, e *mdc.Entry, in *inode, a *attr.
 	}
 	if known := in == nil && c.ahead.answered(ctx, o, e, a) || a.SizeValid; !known {
 		if err := c.glimpse(ctx, e, in, a); err != nil {
-			return err
+			return c.markSizeUnknown(a.FID, err)
 		}
 	}
 	if in != nil {

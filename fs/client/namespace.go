@@ -15,7 +15,7 @@ import (
 )
 
 // Lookup finds a name. NotExist if there is none. "." is the folder itself and ".." the one above it, for a server of
-// this mount over NFS. With mdc.ErrDamagedInode a holds the stand-in.
+// this mount over NFS. With mdc.ErrDamagedInode or ErrSizeUnknown, a holds a stand-in.
 func (c *Client) Lookup(ctx context.Context, who *mdc.Caller, parent fid.FID, entry string, a *attr.Attr) error {
 	switch entry {
 	case ".":
@@ -158,10 +158,14 @@ func (c *Client) Link(ctx context.Context, who *mdc.Caller, f, parent fid.FID, e
 	c.meta.EntriesChanged(&pk, parent, &e.Parent, e.Transno)
 	c.deferrer().Entered(e.Parent, entry, 1)
 	c.meta.KeepChange(&k, e, metacache.Entry{Parent: parent, Name: entry})
-	if err := c.fill(ctx, e, in, a); err != nil {
+	err := c.fill(ctx, e, in, a)
+	if err != nil && !errors.Is(err, ErrSizeUnknown) {
 		return err
 	}
-	return c.settle(ctx, &e.Parent, parent)
+	if err := c.settle(ctx, &e.Parent, parent); err != nil {
+		return err
+	}
+	return err
 }
 
 // CachedName is the inode that a name leads to, if a lock covers that. It sends nothing.

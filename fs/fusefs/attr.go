@@ -2,6 +2,7 @@ package fusefs
 
 import (
 	"context"
+	"errors"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -143,18 +144,21 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 		set.Handle = file.Ordinary()
 	}
 	var a attr.Attr
+	sizeUnknown := false
 	cacheable, err := f.cache.Attrs.Setattr(ctx, in, &a, func() error {
 		if valid == 0 {
 			return f.chownNobody(ctx, &who, f.node(in.NodeId), &a)
 		}
-		return f.c.Setattr(ctx, &who, f.node(in.NodeId), &set, &a)
+		err := f.c.Setattr(ctx, &who, f.node(in.NodeId), &set, &a)
+		sizeUnknown = errors.Is(err, client.ErrSizeUnknown)
+		return pick(sizeUnknown, nil, err)
 	})
 	if err != nil {
 		return f.code("setattr", in.NodeId, err)
 	}
 	f.putAttr(&a, &out.Attr)
 	f.cache.Inodes.Set(in.NodeId, &a)
-	if cacheable {
+	if cacheable && !sizeUnknown {
 		out.SetTimeout(f.attrTimeout(in.NodeId, &a))
 	}
 	return fuse.OK

@@ -31,12 +31,10 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 		name = "."
 	}
 	err := f.lookup(ctx, &who, h.NodeId, name, &a)
-	if errors.Is(err, mdc.ErrDamagedInode) {
-		// The kernel unlinks or replaces only a name that it has looked up. It may cache nothing of the stand-in, so that every other
-		// call goes on to ask for the attributes, and gets EIO.
+	if errors.Is(err, mdc.ErrDamagedInode) || errors.Is(err, client.ErrSizeUnknown) {
+		// The kernel unlinks or replaces only a name that it has looked up.
 		f.cache.Names.LookedUp(ctx, h, name, &a)
-		f.cache.Names.Reply(h, name, &a)
-		f.fillEntry(&a, h, name, kernelcache.Cacheable{}, out)
+		f.putStandIn(&a, h, name, out)
 		return fuse.OK
 	}
 	if err != nil {
@@ -149,10 +147,16 @@ func (f *FS) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fus
 	var a attr.Attr
 	f.cache.Names.Enter(in.NodeId)
 	defer f.cache.Names.Leave(in.NodeId)
-	if err := f.c.Link(ctx, &who, f.node(in.Oldnodeid), f.node(in.NodeId), name, &a); err != nil {
+	err := f.c.Link(ctx, &who, f.node(in.Oldnodeid), f.node(in.NodeId), name, &a)
+	sizeUnknown := errors.Is(err, client.ErrSizeUnknown)
+	if err != nil && !sizeUnknown {
 		return f.pathCode("link", &in.InHeader, err)
 	}
 	f.callers.removers.Created(in.Pid, f.node(in.NodeId).Ino(), name)
+	if sizeUnknown {
+		f.putStandIn(&a, &in.InHeader, name, out)
+		return fuse.OK
+	}
 	f.cache.Attrs.SyncSize(ctx, &a)
 	f.putEntry(&a, &in.InHeader, name, out)
 	return fuse.OK

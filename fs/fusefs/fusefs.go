@@ -162,6 +162,12 @@ func (f *FS) putEntry(a *attr.Attr, h *fuse.InHeader, name string, out *fuse.Ent
 	f.fillEntry(a, h, name, f.cache.Names.Reply(h, name, a), out)
 }
 
+// putStandIn is putEntry for attributes that are not all true. The kernel may cache none of them, so that a stat asks, and gets EIO.
+func (f *FS) putStandIn(a *attr.Attr, h *fuse.InHeader, name string, out *fuse.EntryOut) {
+	f.cache.Names.Reply(h, name, a)
+	f.fillEntry(a, h, name, kernelcache.Cacheable{}, out)
+}
+
 // fillEntry fills a reply with an inode, and lets the kernel cache those cacheable parts that locks cover.
 func (f *FS) fillEntry(a *attr.Attr, h *fuse.InHeader, name string, may kernelcache.Cacheable, out *fuse.EntryOut) {
 	*out = fuse.EntryOut{NodeId: f.nodes.Child(h.NodeId, name, a), Generation: f.cache.Names.GenerationOf(a)}

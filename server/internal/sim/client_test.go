@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -82,11 +83,19 @@ func (m *mount) lookUp(ctx context.Context, at string) (attr.Attr, error) {
 		if name == "" || name == "." {
 			continue
 		}
-		if err := m.files.Lookup(ctx, as(rootID), a.FID, name, &a); err != nil {
+		if err := unlessSizeUnknown(m.files.Lookup(ctx, as(rootID), a.FID, name, &a)); err != nil {
 			return a, fmt.Errorf("lookup of %s: %w", name, err)
 		}
 	}
 	return a, nil
+}
+
+// unlessSizeUnknown drops the error that a mount does not pass to the kernel after a lookup, a link or a setattr.
+func unlessSizeUnknown(err error) error {
+	if errors.Is(err, client.ErrSizeUnknown) {
+		return nil
+	}
+	return err
 }
 
 // parent returns the directory of a path, and the name in it.
@@ -137,7 +146,7 @@ func (m *mount) setattr(uid uint32, at string, valid attr.Valid, to attr.Attr) e
 	if err != nil {
 		return err
 	}
-	return m.files.Setattr(background, as(uid), a.FID, &client.Setting{Valid: valid, Attr: to}, &a)
+	return unlessSizeUnknown(m.files.Setattr(background, as(uid), a.FID, &client.Setting{Valid: valid, Attr: to}, &a))
 }
 
 // truncate is truncate(2). With byOpen, which is for the size 0, it is an open with O_TRUNC.
@@ -165,7 +174,7 @@ func (m *mount) link(uid uint32, from, to string) error {
 	if err != nil {
 		return err
 	}
-	return m.files.Link(background, as(uid), a.FID, dir, name, &a)
+	return unlessSizeUnknown(m.files.Link(background, as(uid), a.FID, dir, name, &a))
 }
 
 func (m *mount) rename(uid uint32, from, to string) error {
