@@ -19,7 +19,7 @@ type trashSurvey struct {
 	m *mds
 	// last is nil while there is no figure. Each target's includes those of the targets on its disk.
 	last atomic.Pointer[trash.Purgeable]
-	// gone is how many bytes have left the trash since that survey began. They may all have been on any one target.
+	// gone is by how many bytes the trash has shrunk since that survey began. They may all have been on any one target.
 	gone atomic.Uint64
 }
 

@@ -158,7 +158,7 @@ func (c *Client) retireNow(in *inode) bool {
 	in.again = false
 	file, plain := in.file, !in.gone && in.knowsLocked()
 	in.mu.Unlock()
-	if !plain || file.Dirty() != 0 || !file.Usage().Sure || file.IsShortened() {
+	if !plain || file.Dirty() != 0 || !file.Usage().Sure || file.IsShortenedTo(file.Size()) {
 		return false
 	}
 	err := file.FlushButCargo(c.past)
@@ -223,12 +223,7 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 	} else if file != nil {
 		ctx, cancel := context.WithTimeout(c.ctx, slice)
 		err = file.FlushButCargo(ctx)
-		if err == nil {
-			if sizeErr = in.awaitShortening(ctx, file); sizeErr != nil {
-				err = ctx.Err()
-			}
-		}
-		if knew = err == nil && sizeErr == nil && in.knows(); knew {
+		if knew = err == nil && in.knows(); knew {
 			if sizeErr = file.SettleBlocks(ctx); sizeErr != nil {
 				err = ctx.Err()
 			}
@@ -236,7 +231,7 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 		cancel()
 	}
 	var sized *lov.Sizes
-	if err == nil && sizeErr == nil && file != nil && !gone && !knew {
+	if err == nil && file != nil && !gone && !knew {
 		// Others write the file too, so the OSTs say how long it is; the MDT believes the longest of the last reports.
 		ctx, cancel := context.WithTimeout(c.ctx, lateSlice)
 		var seen lov.Sizes
@@ -247,6 +242,13 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 		}
 		cancel()
 	}
+	if err == nil && sizeErr == nil && (knew || sized != nil) {
+		if sizeErr = in.awaitShortening(file, sized, slice); errors.Is(sizeErr, context.DeadlineExceeded) {
+			err = sizeErr
+		} else if sizeErr != nil {
+			sized = nil
+		}
+	}
 	if c.ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) {
 		return true
 	}
@@ -256,10 +258,20 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 	return c.retired(in, err, knew && sizeErr == nil, sized)
 }
 
-// awaitShortening waits until the file's truncates are on the OSTs' disks. If they cannot be, the mount no longer vouches for the size.
-func (in *inode) awaitShortening(ctx context.Context, file *lov.File) error {
-	err := file.AwaitShortening(ctx, in.c.ctx)
-	if err != nil && !errors.Is(err, ctx.Err()) {
+// awaitShortening waits for slice at most, until the file's truncates are on the OSTs' disks. sized is as for retired. If the OSTs cannot
+// commit, the mount no longer vouches for the size.
+func (in *inode) awaitShortening(file *lov.File, sized *lov.Sizes, slice time.Duration) error {
+	size := file.Size()
+	if sized != nil {
+		size = sized.Size
+	}
+	if !file.IsShortenedTo(size) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(in.c.ctx, slice)
+	defer cancel()
+	err := file.AwaitShortening(ctx, in.c.ctx, size)
+	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		in.loseSizeLocked()

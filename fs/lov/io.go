@@ -188,7 +188,7 @@ func (f *File) Sync(ctx context.Context) error {
 		return err
 	}
 	lost := f.TakeError()
-	err = f.syncObjects(ctx, v)
+	err = f.shortening.during(func() error { return f.syncObjects(ctx, v) })
 	if lost != nil {
 		return lost
 	}

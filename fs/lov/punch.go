@@ -78,7 +78,7 @@ func (v *view) relearn(least uint64) error {
 // file as long as it was is cut behind all others, and the one that makes it longer is grown before them.
 func (p *pins) cutAll(size uint64, mtime attr.Time) error {
 	was, longest, alone := p.longest(p.v.f.Size())
-	p.v.f.shortening.note(p.sizeOfObjects(was, longest))
+	defer p.v.f.shortening.note(p.sizeOfObjects(was, longest))
 	end := -1
 	if size > 0 {
 		if sp := p.lastSpan(size-1, 1); sp != nil {

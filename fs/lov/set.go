@@ -55,7 +55,7 @@ type Set struct {
 	permitsOf atomic.Pointer[func(fid.FID) *permit.Ring]
 	reissued  atomic.Pointer[map[fid.FID][]byte]
 
-	// running counts calls that go on although their caller was interrupted.
+	// running counts calls that go on although their caller was interrupted, and the commits of AwaitShortening.
 	running sync.WaitGroup
 }
 

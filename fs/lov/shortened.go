@@ -25,29 +25,41 @@ type commit struct {
 	err  error
 }
 
+// note follows a truncate's requests, so that no sync which has overtaken them counts for them.
 func (s *shortening) note(from uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.from = max(s.from, from)
 }
 
-// IsShortened reports whether AwaitShortening has anything to wait for.
-func (f *File) IsShortened() bool {
-	size := f.Size()
+// during runs a sync of the file's objects, which commits the truncates so far unless it fails.
+func (s *shortening) during(sync func() error) error {
+	s.mu.Lock()
+	from := s.from
+	s.from = 0
+	s.mu.Unlock()
+	err := sync()
+	if err != nil {
+		s.note(from)
+	}
+	return err
+}
+
+// IsShortenedTo reports whether AwaitShortening has anything to wait for.
+func (f *File) IsShortenedTo(size uint64) bool {
 	s := &f.shortening
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.commit != nil || size < s.from
 }
 
-// AwaitShortening waits until the OSTs have committed the truncates that have left the file shorter than it was. If ctx ends first, the
-// commit goes on until life ends, and the next call waits for it again.
-func (f *File) AwaitShortening(ctx, life context.Context) error {
+// AwaitShortening comes before a size is reported as final. If truncates have left the file shorter than it was, it waits until the OSTs
+// have committed them. If ctx ends first, the commit goes on until life ends, and the next call waits for it again.
+func (f *File) AwaitShortening(ctx, life context.Context, size uint64) error {
 	s := &f.shortening
-	for f.IsShortened() {
+	for f.IsShortenedTo(size) {
 		s.mu.Lock()
 		if s.commit == nil {
-			s.from = 0
 			s.commit = f.startCommit(life)
 		}
 		running := s.commit
@@ -71,7 +83,7 @@ func (f *File) startCommit(life context.Context) *commit {
 	c := &commit{done: make(chan struct{})}
 	f.set.running.Go(func() {
 		defer close(c.done)
-		c.err = f.syncObjects(life, f.view.Load())
+		c.err = f.shortening.during(func() error { return f.syncObjects(life, f.view.Load()) })
 	})
 	return c
 }

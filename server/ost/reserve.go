@@ -64,7 +64,7 @@ func (o *OST) admitImages(e *env.Env, c *rpc.Call, id fid.ObjectID, ext extent.E
 	if err := o.disk.enter(e, c, 0); err != nil {
 		return 0, err
 	}
-	bytes, err := o.versions.undo.BytesToSave(e, id, ext)
+	bytes, err := o.bytesToSave(e, id, ext)
 	o.disk.leave(0)
 	if err != nil || bytes == 0 {
 		return 0, err
@@ -73,4 +73,12 @@ func (o *OST) admitImages(e *env.Env, c *rpc.Call, id fid.ObjectID, ext extent.E
 		return 0, status.Errorf(status.NoSpace, "%s has no room for %d old bytes that snapshots need: see lctl snapshot_list", o.o.Name, bytes)
 	}
 	return bytes, nil
+}
+
+// bytesToSave first frees what an earlier attempt of the change has saved for older snapshots.
+func (o *OST) bytesToSave(e *env.Env, id fid.ObjectID, ext extent.Extent) (uint64, error) {
+	if err := o.versions.undo.DropUnchanged(e, id, ext); err != nil {
+		return 0, err
+	}
+	return o.versions.undo.BytesToSave(e, id, ext)
 }

@@ -145,7 +145,7 @@ func (s *Store) SaveAhead(ctx context.Context, e *env.Env, id fid.ObjectID, ext 
 		return err
 	}
 	s.barrier.leave()
-	return s.awaitImages(e, id) // After a crash, others could take their room.
+	return s.awaitImages(e, id) // A crash would lose uncommitted images, and other writers could then take the room.
 }
 
 // BytesToSave returns how much room the images take that the present snapshots need before ext becomes zeros.

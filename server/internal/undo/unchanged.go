@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/server/internal/ofd"
 )
 
@@ -15,6 +17,27 @@ import (
 type vacancy struct {
 	seg    *segment
 	blocks Blocks
+}
+
+// DropUnchanged frees the images that a change which makes ext zeros would save once more. It comes before BytesToSave, so that their room
+// counts as free.
+func (s *Store) DropUnchanged(e *env.Env, id fid.ObjectID, ext extent.Extent) error {
+	ob, err := s.ofd.Objects.Acquire(e, id)
+	if ob == nil {
+		return err
+	}
+	defer s.ofd.Objects.Release(ob)
+	z := zeroing{s: s, e: e, ob: ob}
+	for rest := ext; !rest.Empty(); {
+		step, err := z.nextStep(&rest)
+		if err != nil {
+			return err
+		}
+		if err := s.dropUnchanged(e, ob, saving{runs: []extent.Extent{step}, upTo: fid.MaxEpoch}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // dropUnchanged frees the images of older epochs that a save would write once more. It alters no version: the older snapshots read the live
@@ -61,6 +84,7 @@ func (p *past) forgetUnchanged(what saving) (vacancies []vacancy, err error) {
 	if !slices.ContainsFunc(p.headers, isUnchangedSince) {
 		return nil, nil
 	}
+	p.e.WillWait()
 	reaches := p.reaches(epochs)
 	for _, w := range wantedBlocks(what.runs, reaches) {
 		unsaved, _, err := p.unsaved(w, reaches)

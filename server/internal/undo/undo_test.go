@@ -434,3 +434,21 @@ func TestChangeNeedsNoRoomAfterItsReservationIsLost(t *testing.T) {
 		})
 	}
 }
+
+func TestImagesOfAChangeThatNeverCameAreFreed(t *testing.T) {
+	r := newRig(t)
+	all := extent.Extent{End: extent.EOF}
+	r.write(0, bytes.Repeat([]byte{1}, 2<<20))
+	r.cut()
+	r.Reserve(r.id, all)
+	must(t, r.SaveAhead(t.Context(), env.New(), r.id, all))
+	r.Cancel(r.id, all)
+	r.cut()
+	must(t, r.DropUnchanged(env.New(), r.id, all))
+	if held := r.heldBytes(); held != 0 {
+		t.Errorf("%d bytes are held for an object that has never changed", held)
+	}
+	r.write(0, bytes.Repeat([]byte{2}, 1<<20))
+	r.losePower(true)
+	r.verifyWhole()
+}
