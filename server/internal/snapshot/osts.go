@@ -85,7 +85,7 @@ func newOSTs(life context.Context, o *Options, markGone func(fid.Epoch) error) (
 	}
 	if backup, restored := o.OSTs.Restored(); restored {
 		for _, snapshot := range o.MDT.Catalog().List().Shown() {
-			if !time.Unix(0, snapshot.MadeNs).After(backup.Made) {
+			if snapshot.MadeNs/int64(time.Second) <= backup.Made.Unix() { // A backup's time has whole seconds.
 				s.restored = snapshot.Epoch
 			}
 		}
