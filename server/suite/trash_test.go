@@ -196,7 +196,7 @@ func TestTrashLetsOSTsLeave(t *testing.T) {
 	c.atMDS(t, 0, "lost", "del_ost", "--dryrun", "OST0002")
 	c.atMDS(t, int(unix.ENOTEMPTY), "lost", "del_ost", "OST0002")
 	c.atMDS(t, 0, "", "deactivate", "-P", "strake-OST0002")
-	c.atMDS(t, 0, "2 files of the trash could not be moved", "del_ost", "OST0002")
+	c.atMDS(t, 0, "2 removed files could not be moved", "del_ost", "OST0002")
 	c.lfs(t, "trash", "restore", c.mnt+"/mirrored")
 	shell(t, c.mnt, "seq 9999 | cmp - mirrored")
 	c.lfs(t, "mirror", "delete", "--mirror-id", "2", c.mnt+"/mirrored")
@@ -237,4 +237,17 @@ func BenchmarkTrashUnlink(b *testing.B) {
 			b.ReportMetric(rates[on][rounds/2], fmt.Sprintf("%dB-%s-unlinks/s", size, name))
 		}
 	}
+}
+
+func TestFailedSetstripeLeavesNothingInTheTrash(t *testing.T) {
+	c := newCluster(t, layoutProcesses, clusterOptions{})
+	c.enableTrash(t, "mds")
+	path := c.mnt + "/f"
+	shell(t, c.mnt, "echo kept >f; rm f")
+	c.atMDS(t, 0, "", "deactivate", "strake-OST0001")
+	if out, err := output("", c.toolBinary(t), "lfs", "setstripe", "-c", "1", "-i", "1", path); err == nil {
+		t.Fatalf("setstripe on a deactivated OST succeeds: %s", out)
+	}
+	c.lfs(t, "trash", "restore", path)
+	shell(t, c.mnt, `test "$(cat f)" = kept && test "$(ls -A)" = f`)
 }

@@ -271,8 +271,8 @@ func newDelOST(h *host) *cobra.Command {
 		Use: "del_ost [--dryrun] [--target] OST", Short: "remove an OST that no file needs from the file system",
 		Long: `del_ost takes an OST out of the file system and its pools for good, whether it runs or not. It is refused, with status 39, while
 a file has an object there or a layout names it: see lctl drain. Clients let go of it at once, its index is never given again,
-and its data folder is not served any more. Files in the trash are moved first, and if that fails it is refused too. Only from
-an OST that is deactivated are they purged: --dryrun names them first. Run it on the node of the MGS.`,
+and its data folder is not served any more. Removed files that the trash or snapshots have are moved first, and if that fails it is
+refused too. They are purged only if the OST is deactivated and none can be read without it: --dryrun names them first. Run it on the node of the MGS.`,
 		Example: "  lctl del_ost strake-OST0002",
 		RunE: run(h, func(s *session, args []string) error {
 			o, err := s.leavingOST(append(args, targets...))
@@ -291,7 +291,10 @@ an OST that is deactivated are they purged: --dryrun names them first. Run it on
 				s.say("note: %s still has %s. They would be moved; if that fails and the OST is deactivated, purged unless they can be read", o.target, last.Users.Trash)
 			}
 			if n := last.Users.Purged; n > 0 {
-				s.say("note: %d files of the trash could not be moved off %s, and were purged", n, o.target)
+				s.say("note: %d removed files could not be moved off %s, and were purged", n, o.target)
+			}
+			if dry && last.Users.Trash != "" {
+				done = "nothing needs %s but those removed files\n"
 			}
 			if err == nil {
 				s.printf(done, o.target)

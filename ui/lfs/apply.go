@@ -1,6 +1,7 @@
 package lfs
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -59,11 +60,20 @@ func createWith(path string, l *layout.Layout, mode int) error {
 		err = again(func() error { return unix.Chmod(path, uint32(mode)) })
 	}
 	if err != nil {
-		if bad := again(func() error { return unix.Unlink(path) }); bad != nil {
+		if bad := discard(path); bad != nil {
 			return errors.Join(err, fmt.Errorf("and the file is left behind with the default layout: %w", bad))
 		}
 	}
 	return err
+}
+
+// discard removes a file that this command has made, past the trash. There it would stand before a user's removed file of that name.
+func discard(path string) error {
+	temporary := filepath.Join(filepath.Dir(path), virtual.MigratePrefix+rand.Text())
+	if again(func() error { return unix.Rename(path, temporary) }) != nil {
+		temporary = path
+	}
+	return again(func() error { return unix.Unlink(temporary) })
 }
 
 // deleteDefault makes a folder follow the file system's default layout.

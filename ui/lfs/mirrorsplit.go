@@ -106,7 +106,7 @@ func (x *splitting) file(path string, f *mirroredFile) error {
 	}
 	if err = f.splitInto(real, name, &rest); err != nil {
 		if fi, bad := os.Lstat(name); bad == nil && fi.Size() == 0 { // With a size it has got the mirror after all.
-			err = errors.Join(err, os.Remove(name))
+			err = errors.Join(err, discard(name))
 		}
 	}
 	return err
