@@ -181,9 +181,14 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	}
 	if err == nil && trunc {
 		err = c.truncateAnnounced(ctx, in, e, 0)
+	}
+	if trunc {
 		c.meta.MarkChanged(in.fid)
 	}
 	if err != nil {
+		if file := in.data(); trunc && file != nil {
+			file.Unsure() // The MDT has replied with the size 0, which the release must not report: the objects may be uncut.
+		}
 		h.Release()
 		return nil, err
 	}

@@ -35,7 +35,6 @@ func (p *pins) reserving(change func() error) error {
 		err = fanOut(stripes, func(sp *span) error { return sp.striped.(reserver).saveAhead(sp) })
 	}
 	if err != nil {
-		p.v.f.Unsure() // The client has taken the file for empty since an open with O_TRUNC.
 		return err
 	}
 	return change()

@@ -101,13 +101,17 @@ func (r *run) backUp() func() {
 		r.syncMounts()
 		time.Sleep(quietTime)
 		r.checkTrash()
-		r.backup = filepath.Join(r.dir, r.newName("backup"))
-		defer r.bounded("backup")()
-		r.note("lctl backup")
-		job := admin.Job{Kind: admin.BackupJob, Target: mdtName}
-		r.succeed("backup", r.mds().execute(job, admin.Command{Verb: admin.Backup, File: r.backup}).Err)
-		r.model.Backup()
+		r.backUpNow()
 	}
+}
+
+func (r *run) backUpNow() {
+	r.backup = filepath.Join(r.dir, r.newName("backup"))
+	defer r.bounded("backup")()
+	r.note("lctl backup")
+	job := admin.Job{Kind: admin.BackupJob, Target: mdtName}
+	r.succeed("backup", r.mds().execute(job, admin.Command{Verb: admin.Backup, File: r.backup}).Err)
+	r.model.Backup()
 }
 
 func (r *run) migrate() func() {

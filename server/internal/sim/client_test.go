@@ -141,20 +141,20 @@ func (m *mount) open(ctx context.Context, uid uint32, at string, flags uint32) (
 	return openFile{f}, err
 }
 
-func (m *mount) setattr(uid uint32, at string, valid attr.Valid, to attr.Attr) error {
-	a, err := m.lookUp(background, at)
+func (m *mount) setattr(ctx context.Context, uid uint32, at string, valid attr.Valid, to attr.Attr) error {
+	a, err := m.lookUp(ctx, at)
 	if err != nil {
 		return err
 	}
-	return unlessSizeUnknown(m.files.Setattr(background, as(uid), a.FID, &client.Setting{Valid: valid, Attr: to}, &a))
+	return unlessSizeUnknown(m.files.Setattr(ctx, as(uid), a.FID, &client.Setting{Valid: valid, Attr: to}, &a))
 }
 
 // truncate is truncate(2). With byOpen, which is for the size 0, it is an open with O_TRUNC.
-func (m *mount) truncate(uid uint32, at string, size int, byOpen bool) error {
+func (m *mount) truncate(ctx context.Context, uid uint32, at string, size int, byOpen bool) error {
 	if !byOpen {
-		return m.setattr(uid, at, attr.ValidSize, attr.Attr{Size: uint64(size)})
+		return m.setattr(ctx, uid, at, attr.ValidSize, attr.Attr{Size: uint64(size)})
 	}
-	f, err := m.open(background, uid, at, syscall.O_WRONLY|syscall.O_TRUNC)
+	f, err := m.open(ctx, uid, at, syscall.O_WRONLY|syscall.O_TRUNC)
 	if err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (m *mount) truncate(uid uint32, at string, size int, byOpen bool) error {
 }
 
 func (m *mount) chmod(uid uint32, at string, mode uint32) error {
-	return m.setattr(uid, at, attr.ValidMode, attr.Attr{Mode: mode})
+	return m.setattr(background, uid, at, attr.ValidMode, attr.Attr{Mode: mode})
 }
 
 func (m *mount) link(uid uint32, from, to string) error {

@@ -409,7 +409,7 @@ func (r *run) shortenBeforeBlackOut(at string, size int, pause time.Duration) {
 	i := r.model.Live[at]
 	done := r.bounded("truncate")
 	r.note("%v: truncates %s from %d to %d bytes", m, at, i.Content.Size(), size)
-	r.succeed("truncate", m.truncate(i.Owner, at, size, false))
+	r.succeed("truncate", m.truncate(background, i.Owner, at, size, false))
 	done()
 	r.model.Change(i, i.Content.MaybeShorten(size))
 	time.Sleep(pause)

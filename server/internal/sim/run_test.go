@@ -73,6 +73,7 @@ func operations() []operation {
 		{name: "writer dies", weight: 2, share: 60, plan: (*run).killWriter},
 		{name: "writer cut off", weight: 2, share: 50, plan: (*run).cutOffWriter},
 		{name: "blackout", weight: 2, share: 60, plan: (*run).blackOut},
+		{name: "interrupted truncate", weight: 8, share: 60, plan: (*run).interruptTruncate},
 	}
 }
 

@@ -50,6 +50,7 @@ func scenarios() map[string]scenario {
 		"restore finds a thaw behind a migration":        {hosts: 3, run: (*run).restoreAfterThawAndMigration},
 		"restore takes back a keeper's objects":          {hosts: 3, run: (*run).restoreAfterEmptying},
 		"power cut hides no bytes behind a size":         {hosts: 3, run: (*run).shortenAndCutPower},
+		"interrupted O_TRUNC hides no bytes":             {hosts: 3, run: (*run).interruptEmptying},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
@@ -87,7 +88,7 @@ func (r *run) overwrite(at string) {
 
 func (r *run) empty(at string, byOpen bool) {
 	defer r.bounded("truncate")()
-	r.succeed("truncating "+at, r.mounts[0].truncate(users()[0], at, 0, byOpen))
+	r.succeed("truncating "+at, r.mounts[0].truncate(background, users()[0], at, 0, byOpen))
 	i := r.model.Live[at]
 	r.model.Change(i, i.Content.Truncate(0))
 }
@@ -147,7 +148,7 @@ func (r *run) truncateWithoutRoom() {
 	r.fillOST(r.hosts[1])
 	time.Sleep(quietTime)
 	for n, at := range paths {
-		err := r.mounts[0].truncate(users()[0], at, 0, n > 0)
+		err := r.mounts[0].truncate(background, users()[0], at, 0, n > 0)
 		r.expect(status.Errno(err) == syscall.ENOSPC, "truncating %s gives %v; want ENOSPC", at, err)
 		time.Sleep(time.Second) // The MDT gets the close, with the size that the client believes.
 		r.checkFile(r.mounts[1], at, r.model.Live[at])
@@ -179,14 +180,14 @@ func (r *run) removeOnFullMDT() {
 	err := r.mounts[0].remove(users()[0], held[0], false)
 	r.expect(status.Errno(err) == syscall.ENOSPC, "removing a file of a snapshot gives %v; want ENOSPC", err)
 	for _, byOpen := range []bool{false, true} {
-		err = r.mounts[0].truncate(users()[0], held[0], 0, byOpen)
+		err = r.mounts[0].truncate(background, users()[0], held[0], 0, byOpen)
 		r.expect(status.Errno(err) == syscall.ENOSPC, "truncating a file of a snapshot gives %v; want ENOSPC", err)
 	}
 	for _, at := range held {
 		_, err = r.mounts[0].open(background, users()[0], at, syscall.O_WRONLY)
 		r.expect(status.Errno(err) == syscall.ENOSPC, "opening %s of a snapshot for writing gives %v; want ENOSPC", at, err)
 	}
-	r.succeed("truncating another file", r.mounts[0].truncate(users()[0], unheld[0], maxFileBytes, false))
+	r.succeed("truncating another file", r.mounts[0].truncate(background, users()[0], unheld[0], maxFileBytes, false))
 	r.unlinkFiles(unheld)
 	r.dropSnapshot(name)
 	r.unlinkFiles(held)
@@ -225,7 +226,7 @@ func (r *run) restoreAfterThaw() {
 func (r *run) restoreAfterDestroy() {
 	r.putFiles(4, striping{stripes: 1, copies: 2})
 	gone, kept := r.takeSnapshot(), r.takeSnapshot()
-	r.backUp()()
+	r.backUpNow() // Within the same second.
 	r.dropSnapshot(gone)
 	time.Sleep(quietTime)
 	r.restoreWithout(nil, nil)
@@ -433,4 +434,19 @@ func (r *run) restoreAfterEmptying() {
 func (r *run) shortenAndCutPower() {
 	paths := r.putFiles(1, striping{stripes: 3, copies: 1})
 	r.shortenBeforeBlackOut(paths[0], 1000, time.Second)
+}
+
+// interruptEmptying uses a new mount, which has the files to itself and knows their sizes only from the MDT.
+func (r *run) interruptEmptying() {
+	paths := r.putFiles(4, striping{stripes: 3, copies: 1})
+	m := r.mounts[0]
+	r.unmount(m)
+	r.connect(m)
+	h := r.hosts[1]
+	r.trouble[h] |= away
+	r.model.Fail(h.name, model.Interrupted)
+	r.halt(inOrder, h)
+	for n, at := range paths {
+		r.truncateOrGiveUp(m, at, 0, n > 0)
+	}
 }

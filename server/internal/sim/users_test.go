@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"path"
 	"slices"
 	"strings"
@@ -186,7 +187,7 @@ func (r *run) truncate() func() {
 		size := oneOf(r, 0, r.drawOffset(i.Content.Size()), r.drawOffset(maxFileBytes))
 		defer r.bounded("truncate")()
 		r.note("%v: truncates %s from %d to %d bytes", m, at, i.Content.Size(), size)
-		if r.dataCallSucceeded("truncate", i, m.truncate(i.Owner, at, size, size == 0 && r.chance(50))) {
+		if r.dataCallSucceeded("truncate", i, m.truncate(background, i.Owner, at, size, size == 0 && r.chance(50))) {
 			r.model.Change(i, i.Content.Truncate(size))
 			return
 		}
@@ -198,6 +199,36 @@ func (r *run) truncate() func() {
 		}
 		r.model.Change(i, content)
 		r.checkFile(r.anyMount(), at, i)
+	}
+}
+
+// interruptTruncate is Ctrl-C for a truncate that waits for an absent OST. The OST then returns.
+func (r *run) interruptTruncate() func() {
+	at, i := r.anyPath(func(i *model.Inode) bool {
+		return isFile(i) && i.Trust == model.Sound && i.Mode&model.SetID == 0 && r.mayFail(i)
+	})
+	if i == nil || r.model.Has(model.Destructive) {
+		return nil
+	}
+	return func() {
+		size := oneOf(r, 0, 0, r.drawOffset(i.Content.Size()))
+		r.truncateOrGiveUp(r.anyMount(), at, size, size == 0 && r.chance(70))
+		r.recover()
+		r.syncMounts()
+		r.checkIsClean()
+	}
+}
+
+func (r *run) truncateOrGiveUp(m *mount, at string, size int, byOpen bool) {
+	i := r.model.Live[at]
+	defer r.bounded("an interrupted truncate")()
+	ctx, cancel := context.WithTimeout(background, interruptAfter)
+	defer cancel()
+	r.note("%v: truncates %s from %d to %d bytes, or gives up", m, at, i.Content.Size(), size)
+	if r.dataCallSucceeded("truncate", i, m.truncate(ctx, i.Owner, at, size, byOpen)) {
+		r.model.Change(i, i.Content.Truncate(size))
+	} else {
+		r.model.Change(i, i.Content.MaybeShorten(size))
 	}
 }
 
