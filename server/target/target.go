@@ -268,7 +268,8 @@ func (t *Target) Connect(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectR
 		x.features.Store(r.Features)
 		x.member.Store(t.o.Guard.Member(conn.Identity(), x.Kind, x.UUID))
 		if !x.reconnect(conn) {
-			continue // It ended in between: make a new one.
+			<-x.removed // It is ending, which may wait for a commit. Then a new one is made.
+			continue
 		}
 		t.recovery.reconnected(x)
 		reply := t.reply(x)
