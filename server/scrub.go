@@ -27,10 +27,14 @@ type scrubbed interface {
 // newScrubber makes the scrubber of a target that is not served yet. Run it once permanent parameters are applied.
 func (n *Node) newScrubber(r *stats.Registry, t scrubbed, dev scrubbedDevice) (*scrub.Scrubber, error) {
 	name := t.Target().Name()
-	s, err := scrub.New(scrub.Options{
+	options := scrub.Options{
 		Name: name, Target: t.Scrub(), Database: dev, Table: t.ScrubTable(), Load: n.load, Recovering: t.Target().Recovering, Log: n.log,
 		Crowded: new(scrub.HostMeter).Crowded,
-	})
+	}
+	if ofMDT, ok := dev.(comparedDevice); ok { // No OST's ledger has a file whose objects do not exist.
+		options.AlsoDamaged = ofMDT.m.healer.Unrepairable
+	}
+	s, err := scrub.New(options)
 	if err != nil {
 		return nil, fmt.Errorf("%s: state of the scrub: %w", name, err)
 	}

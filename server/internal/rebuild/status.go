@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
@@ -261,4 +262,16 @@ func (h *Healer) advance(j *job, bytes uint64) {
 		m.bytesLeft -= n
 		m.progress.finish(0, n)
 	}
+}
+
+// Unrepairable returns the files that Status counts as such.
+func (h *Healer) Unrepairable() (files []fid.FID) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for j := range h.unrepairable {
+		if h.jobs[j.fid] == j {
+			files = append(files, j.fid)
+		}
+	}
+	return files
 }

@@ -32,11 +32,18 @@ func (s *Scrubber) page(after []byte) *wirepb.DamagedReply {
 	lastPass := s.state.Last.Started
 	s.mu.Unlock()
 	reply := &wirepb.DamagedReply{Unlisted: ledger.fullSince(lastPass) || len(s.o.Database.Damaged()) > 0}
-	var keys [][]byte
+	var files []fid.FID
+	if s.o.AlsoDamaged != nil {
+		files = s.o.AlsoDamaged()
+	}
 	for _, entry := range ledger.oldest(MaxEntries) {
-		if entry.File.IsZero() {
+		files = append(files, entry.File)
+	}
+	var keys [][]byte
+	for _, file := range files {
+		if file.IsZero() {
 			reply.Unlisted = true
-		} else if key := entry.File.AppendKey(nil); bytes.Compare(key, after) > 0 {
+		} else if key := file.AppendKey(nil); bytes.Compare(key, after) > 0 {
 			keys = append(keys, key)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/store"
 )
 
@@ -43,6 +44,8 @@ type Options struct {
 	// Load is a counter that grows with the work that applications give the server. Recovering reports whether clients still replay.
 	Load       func() int64
 	Recovering func() bool
+	// AlsoDamaged returns the damaged files that others than the ledger know of. It may be nil.
+	AlsoDamaged func() []fid.FID
 	// Crowded reports whether other work needs the host's processors; nil for never.
 	Crowded func() bool
 	Log     *slog.Logger
