@@ -1,6 +1,7 @@
 package ost
 
 import (
+	"context"
 	"sync"
 
 	"github.com/strakefs/strake/fs/fid"
@@ -59,4 +60,22 @@ func (d *dismissals) remember(key scrub.Key) {
 		d.dismissed = map[scrub.Key]bool{}
 	}
 	d.dismissed[key] = true
+}
+
+// dismissUnread takes an object that only some snapshots have off the list of damaged files, unless one of them reads a damaged block of it.
+func (s scrubTarget) dismissUnread(ctx context.Context, m *wirepb.HealRequest) error {
+	id := fid.ObjectID{Group: m.Object.Group, ID: m.Object.Id}
+	entry, isListed := s.ledger.Lookup(scrub.Key{Kind: scrub.KindChecksum, File: fileOf(m.Object), Object: id})
+	if !isListed {
+		return nil
+	}
+	var epochs []fid.Epoch
+	for _, epoch := range m.History.GetEpochs() {
+		epochs = append(epochs, fid.Epoch(epoch))
+	}
+	isRead, err := s.history.ReadsDamage(ctx, id, epochs, entry.Offset)
+	if err == nil && !isRead {
+		s.ledger.Forget(entry.Key)
+	}
+	return err
 }

@@ -69,6 +69,9 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 	case m.Verb == wirepb.HealRequest_COMMIT:
 		e.WillWait()
 		err = o.ofd.Transnos.Flush(c.Context())
+	case m.Verb == wirepb.HealRequest_DISMISS && m.Object != nil:
+		e.WillWait()
+		err = o.scrub.dismissUnread(c.Context(), m)
 	case m.Verb == wirepb.HealRequest_DISMISS:
 		o.scrub.dismissals.serve(m, r)
 	case m.Verb == wirepb.HealRequest_RELEASE:

@@ -77,3 +77,25 @@ func (h *Healer) mayHave(f fid.FID, object layout.Stripe) bool {
 	}
 	return slices.ContainsFunc(slices.Collect(file.Layout.Objects), func(c layout.Copy) bool { return c.Stripe == object })
 }
+
+// dismissUnread has the OST take a keeper off its list of damaged files, if the remaining snapshots have their own images of the damaged
+// blocks. It leaves files with copies to their repair.
+func (l *link) dismissUnread(f fid.FID) {
+	file, err := l.h.o.Files.File(f)
+	if err != nil || file.KeptUpTo == 0 || file.Layout.HasCopies() {
+		return
+	}
+	holders := new(wirepb.HistoryRequest)
+	for _, epoch := range l.h.o.Epochs() {
+		if epoch <= file.KeptUpTo {
+			holders.Epochs = append(holders.Epochs, uint32(epoch))
+		}
+	}
+	for c := range file.Layout.Objects {
+		if c.OST != l.Index() {
+			continue
+		}
+		object := &wirepb.Object{Group: c.Object.Group, Id: c.Object.ID, OwnerSeq: uint64(f.Seq), OwnerOid: f.OID}
+		_, _, _ = l.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_DISMISS, Object: object, History: holders}) // It stays listed then.
+	}
+}

@@ -316,7 +316,7 @@ func (h *Healer) link(ost layout.OSTIndex) *link {
 
 func (h *Healer) pollOSTs(v *view) {
 	for ost := range v.osts {
-		if l := h.link(ost); l.hasNews() && l.polling.CompareAndSwap(false, true) {
+		if l := h.link(ost); l.needsPoll() && l.polling.CompareAndSwap(false, true) {
 			h.running.Go(func() {
 				defer l.polling.Store(false)
 				if err := l.poll(); err != nil { // The news stay, so the next tick asks again.

@@ -47,6 +47,7 @@ type link struct {
 	serving       uint64             // the newest instance that is past its recovery; guarded by mu
 	news          uint64             // as of the last complete poll; guarded by mu
 	started, calm time.Time          // guarded by mu
+	damageSeen    time.Time          // when a poll has last found damaged files, or zero if it found none; guarded by mu
 	meter         loadMeter          // guarded by mu
 	// unreached has the sources that the OST has failed to reach, and when it may try them again. guarded by mu
 	unreached map[layout.OSTIndex]time.Time
@@ -155,6 +156,21 @@ func (l *link) hasNews() bool {
 	return st.Up && st.Mirrors && (l.serving != st.Instance || l.news != l.News())
 }
 
+// dismissEvery is how often the healer looks whether anybody still needs the damaged files of an OST. They may have been removed, and
+// their snapshots destroyed.
+const dismissEvery = time.Minute
+
+// needsPoll is hasNews, or that the time for such a look has come.
+func (l *link) needsPoll() bool {
+	if l.hasNews() {
+		return true
+	}
+	isUp := l.Status().Up
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return isUp && !l.damageSeen.IsZero() && time.Since(l.damageSeen) > dismissEvery
+}
+
 // fetchState sends STATE, and passes the refusals to their files' jobs.
 func (l *link) fetchState() (*wirepb.HealReply, error) {
 	state, _, err := l.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STATE})
@@ -166,7 +182,7 @@ func (l *link) fetchState() (*wirepb.HealReply, error) {
 
 // poll fetches the OST's state and its list of damaged files, and decides on the outdated objects that it offers.
 func (l *link) poll() error {
-	news := l.News()
+	news, isNew := l.News(), l.hasNews()
 	state, err := l.fetchState()
 	if err != nil || state.Recovering {
 		return err
@@ -177,6 +193,7 @@ func (l *link) poll() error {
 	if err := l.dismissUnneeded(); err != nil { // The repairs below must not depend on that.
 		l.h.o.Log.Warn("looking for damage of objects that no file has", "ost", l.Name(), "err", err)
 	}
+	var damageSeen time.Time
 	for request, more := (&wirepb.DamagedRequest{}), true; more; {
 		var page wirepb.DamagedReply
 		if err := l.do(&rpc.Request{Op: wire.OpDamaged, Body: request, Reply: &page}); err != nil {
@@ -184,8 +201,12 @@ func (l *link) poll() error {
 		}
 		for key := range slices.Chunk(page.Fids, fid.KeySize) {
 			if f, err := fid.FromKey(key); err == nil {
-				l.h.noteDamage(f)
+				l.dismissUnread(f)
+				if isNew {
+					l.h.noteDamage(f)
+				}
 			}
+			damageSeen = time.Now()
 			request.After = key
 		}
 		more = page.More && len(page.Fids) > 0
@@ -193,6 +214,7 @@ func (l *link) poll() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.news = news
+	l.damageSeen = damageSeen
 	return nil
 }
 

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/history"
@@ -148,4 +150,46 @@ func (s *Store) firstKey(e *env.Env, from, to []byte) (first []byte, err error) 
 		return nil, err
 	}
 	return first, nil
+}
+
+// ReadsDamage reports whether the version of one of some epochs reads a block of the live object that is damaged. It begins at the offset
+// where damage was found, so it reads little if that is such a block.
+func (s *Store) ReadsDamage(ctx context.Context, id fid.ObjectID, epochs []fid.Epoch, offset uint64) (bool, error) {
+	e := env.New()
+	damaged, size, err := s.segmentHasReadDamage(e, id, epochs, offset/segmentBytes)
+	for index := uint64(0); index*segmentBytes < size && !damaged && err == nil; index++ {
+		if err := ctx.Err(); err != nil {
+			return false, err
+		}
+		e.Reset()
+		damaged, _, err = s.segmentHasReadDamage(e, id, epochs, index)
+	}
+	return damaged, err
+}
+
+// segmentHasReadDamage is ReadsDamage for one segment. It also returns the size of the live object.
+func (s *Store) segmentHasReadDamage(e *env.Env, id fid.ObjectID, epochs []fid.Epoch, index uint64) (damaged bool, size uint64, err error) {
+	p, err := s.acquire(e, id, false)
+	if err != nil {
+		return false, 0, err
+	}
+	defer p.release(false)
+	list, err := s.layers(e, id, index, 0)
+	if err != nil {
+		return false, 0, err
+	}
+	var read Blocks
+	for _, epoch := range epochs {
+		within := blocksOf(index, extent.Extent{End: p.headerAt(epoch).size})
+		for i := range segmentBlocks {
+			if within.Has(i) && list.image(i, epoch) == nil {
+				read.Add(i)
+			}
+		}
+	}
+	c, err := p.read(index, &read, nil, 0)
+	if err != nil {
+		return false, 0, err
+	}
+	return slices.Contains(c.kinds[:], imageLost), p.ob.Size(), nil
 }
