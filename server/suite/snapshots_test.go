@@ -108,7 +108,7 @@ func (p past) check(mnt string) error {
 			return err
 		}
 		if got != p[name] {
-			return fmt.Errorf("the snapshot %s has changed:\n%s", name, differences(p[name], got))
+			return fmt.Errorf("the snapshot %s has changed from\n%sto\n%s", name, p[name], got)
 		}
 	}
 	return nil

@@ -141,6 +141,10 @@ func (r *run) anyMirrorable(accept func(survives int) bool) (string, *model.Inod
 	if err != nil || l.HasCode() { // A file that write-back holds is unknown to the MDT.
 		return "", nil
 	}
+	// A restore may have brought back a mirror that the model does not count on.
+	if mirrors := len(l.Components[len(l.Components)-1].Mirrors); mirrors > 0 && !accept(mirrors-1) {
+		return "", nil
+	}
 	return at, i
 }
 

@@ -22,11 +22,18 @@ import (
 type scenario struct {
 	hosts int
 	trash bool
-	run   func(*run)
+	// slow has slow disks and links, so that more steps overlap.
+	slow bool
+	run  func(*run)
 }
 
 func (s scenario) shape() shape {
-	return shape{Hosts: s.hosts, Replicas: 1, Trash: s.trash, Latency: 50 * time.Microsecond, DiskLatency: 100 * time.Microsecond}
+	chosen := shape{Hosts: s.hosts, Replicas: 1, Trash: s.trash, Latency: 50 * time.Microsecond, DiskLatency: 100 * time.Microsecond}
+	if s.slow {
+		chosen.Latency = 2 * time.Millisecond
+		chosen.DiskLatency = 5 * time.Millisecond
+	}
+	return chosen
 }
 
 func scenarios() map[string]scenario {
@@ -51,6 +58,9 @@ func scenarios() map[string]scenario {
 		"restore takes back a keeper's objects":          {hosts: 3, run: (*run).restoreAfterEmptying},
 		"power cut hides no bytes behind a size":         {hosts: 3, run: (*run).shortenAndCutPower},
 		"interrupted O_TRUNC hides no bytes":             {hosts: 3, run: (*run).interruptEmptying},
+		"snapshots of busy files never change":           {hosts: 4, slow: true, run: (*run).swapDiskUnderBusySnapshots},
+		"damage that nobody reads is not listed":         {hosts: 3, run: (*run).rotBehindSnapshot},
+		"restore lists a file without objects":           {hosts: 3, run: (*run).restoreAfterEmptyingCoded},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
@@ -449,4 +459,24 @@ func (r *run) interruptEmptying() {
 	for n, at := range paths {
 		r.truncateOrGiveUp(m, at, 0, n > 0)
 	}
+}
+
+// rotBehindSnapshot damages a file of one copy, which was empty in its snapshot. The recovery removes the file.
+func (r *run) rotBehindSnapshot() {
+	paths := r.putFiles(1, striping{stripes: 3, copies: 1})
+	r.empty(paths[0], false)
+	r.takeSnapshot()
+	r.overwrite(paths[0])
+	r.rotOST(r.hosts[1], 1)
+}
+
+func (r *run) restoreAfterEmptyingCoded() {
+	s := twoPlusOne()
+	s.onMDT = true
+	paths := r.putFiles(1, s)
+	r.codeFiles(paths)
+	r.backUp()()
+	r.empty(paths[0], false)
+	time.Sleep(quietTime)
+	r.restoreWithout(nil, nil)
 }

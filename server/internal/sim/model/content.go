@@ -51,6 +51,10 @@ func (c Content) Truncate(size int) Content {
 func (c Content) MaybeShorten(size int) Content {
 	shortened := c.Truncate(size)
 	older := slices.Concat(c.older, shortened.older, [][]byte{shortened.latest})
+	// One object may have been cut, and another not been grown to the new end. The file then lacks a hole at its end.
+	for _, version := range older {
+		size = min(size, len(bytes.TrimRight(version, "\x00")))
+	}
 	return Content{latest: c.latest, older: older, minSize: min(c.minSize, size)}
 }
 
