@@ -69,11 +69,7 @@ func (s scrubTarget) dismissUnread(ctx context.Context, m *wirepb.HealRequest) e
 	if !isListed {
 		return nil
 	}
-	var epochs []fid.Epoch
-	for _, epoch := range m.History.GetEpochs() {
-		epochs = append(epochs, fid.Epoch(epoch))
-	}
-	isRead, err := s.history.ReadsDamage(ctx, id, epochs, entry.Offset)
+	isRead, err := s.history.ReadsDamage(ctx, id, epochsOf(m.History), entry.Offset)
 	if err == nil && !isRead {
 		s.ledger.Forget(entry.Key)
 	}

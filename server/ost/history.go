@@ -66,12 +66,21 @@ func (h historyCall) mend(m undo.Mender) (err error) {
 	if q.Verb != wirepb.HistoryRequest_OWN {
 		return h.mendBlocks(blocks, oldest)
 	}
-	for _, epoch := range q.Epochs {
-		own := blocks.Own(fid.Epoch(epoch))
+	compared := epochsOf(q)
+	for _, epoch := range compared {
+		own := blocks.Own(epoch, compared)
 		r.Own = append(r.Own, own[:])
 	}
 	r.Next, err = m.NextImage(h.start+wire.HistoryBytes, oldest)
 	return err
+}
+
+// epochsOf returns those of a request, which may be nil.
+func epochsOf(q *wirepb.HistoryRequest) (epochs []fid.Epoch) {
+	for _, epoch := range q.GetEpochs() {
+		epochs = append(epochs, fid.Epoch(epoch))
+	}
+	return epochs
 }
 
 func (h historyCall) mendBlocks(in *undo.Range, epoch fid.Epoch) (err error) {

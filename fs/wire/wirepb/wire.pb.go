@@ -287,7 +287,7 @@ const (
 	HistoryRequest_DESCRIBE HistoryRequest_Verb = 0
 	// SET gives the object the versions' sizes, times and soundness.
 	HistoryRequest_SET HistoryRequest_Verb = 1
-	// OWN tells for each of epochs the blocks that its version does not share with the next newer one. next is as for DESCRIBE, behind this MiB.
+	// OWN tells for each of epochs the blocks that its version does not share with the next newer one of them. next is as for DESCRIBE, behind this MiB.
 	HistoryRequest_OWN HistoryRequest_Verb = 2
 	// DIGEST tells kinds and digests of blocks in the version of the one epoch.
 	HistoryRequest_DIGEST HistoryRequest_Verb = 3

@@ -61,6 +61,7 @@ func scenarios() map[string]scenario {
 		"snapshots of busy files never change":           {hosts: 4, slow: true, run: (*run).swapDiskUnderBusySnapshots},
 		"damage that nobody reads is not listed":         {hosts: 3, run: (*run).rotBehindSnapshot},
 		"restore lists a file without objects":           {hosts: 3, run: (*run).restoreAfterEmptyingCoded},
+		"new copy gets history of unknown snapshots":     {hosts: 3, run: (*run).rebuildBehindUnknownSnapshot},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
@@ -479,4 +480,21 @@ func (r *run) restoreAfterEmptyingCoded() {
 	r.empty(paths[0], false)
 	time.Sleep(quietTime)
 	r.restoreWithout(nil, nil)
+}
+
+// rebuildBehindUnknownSnapshot has a restored MDT make copies, while the old bytes of its snapshot lie under a later one that it does not know.
+func (r *run) rebuildBehindUnknownSnapshot() {
+	paths := r.putFiles(6, striping{stripes: 1, copies: 2})
+	r.takeSnapshot()
+	r.backUp()()
+	r.takeSnapshot()
+	for _, at := range paths {
+		i := r.model.Live[at]
+		r.succeed("mirror delete", r.mounts[0].setMirrors(r.fidOf(i), func(all []layout.Mirror) []layout.Mirror { return all[1:] }))
+		r.overwrite(at)
+	}
+	time.Sleep(quietTime)
+	r.restoreWithout(nil, nil)
+	r.recover()
+	r.destroyOST(r.hosts[1])
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/crc32c"
+	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/internal/ofd"
 )
 
@@ -117,15 +118,17 @@ func (m Mender) Range(start uint64) (*Range, error) {
 	return &Range{p: m.p, index: start / segmentBytes, list: list}, err
 }
 
-// owns reports whether a record's images are read by the snapshot of an epoch, and by no newer one.
-func (r *Range) owns(epoch fid.Epoch, seg *segment) bool {
-	return seg.epoch >= epoch && len(r.p.state.epochs.Within(epoch, seg.epoch)) == 0
+// owns reports whether a record's images are read by the snapshot of an epoch, and by no newer one among some.
+func owns(epoch fid.Epoch, among history.Epochs, seg *segment) bool {
+	return seg.epoch >= epoch && len(among.Within(epoch, seg.epoch)) == 0
 }
 
-// Own returns the blocks that the version of an epoch does not share with the next newer one.
-func (r *Range) Own(epoch fid.Epoch) (own Blocks) {
+// Own returns the blocks that the version of an epoch does not share with the next newer one among those that the caller compares.
+// The OST may have more snapshots than that: one that has just been destroyed, or that a restored MDT does not know. Older versions read
+// their images too.
+func (r *Range) Own(epoch fid.Epoch, among history.Epochs) (own Blocks) {
 	for i := range segmentBlocks {
-		if seg := r.list.image(i, epoch); seg != nil && r.owns(epoch, seg) {
+		if seg := r.list.image(i, epoch); seg != nil && owns(epoch, among, seg) {
 			own.Add(i)
 		}
 	}
@@ -176,7 +179,7 @@ func (r *Range) Read(b []byte, epoch fid.Epoch, blocks *Blocks) ([]byte, error) 
 // Drop makes blocks of a version those of the next newer one. Older versions that share them change too.
 func (r *Range) Drop(epoch fid.Epoch, blocks *Blocks) error {
 	for _, seg := range r.list {
-		if r.owns(epoch, seg) {
+		if owns(epoch, r.p.state.epochs, seg) {
 			if err := r.p.drop(seg, blocks); err != nil {
 				return err
 			}
@@ -243,7 +246,7 @@ func (r *Range) separateOlder(patch *Patch) error {
 		return nil
 	}
 	epoch := older[len(older)-1]
-	own := r.Own(epoch)
+	own := r.Own(epoch, p.state.epochs)
 	shared := blocksOf(r.index, extent.Extent{End: size})
 	for i := range shared {
 		shared[i] &= patch.Blocks[i] &^ own[i]
