@@ -2,6 +2,7 @@ package ost
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/strakefs/strake/fs/fid"
@@ -62,16 +63,25 @@ func (d *dismissals) remember(key scrub.Key) {
 	d.dismissed[key] = true
 }
 
-// dismissUnread takes an object that only some snapshots have off the list of damaged files, unless one of them reads a damaged block of it.
+// dismissUnread takes that damage of an object off the list which the versions of the request's epochs do not have.
 func (s scrubTarget) dismissUnread(ctx context.Context, m *wirepb.HealRequest) error {
 	id := fid.ObjectID{Group: m.Object.Group, ID: m.Object.Id}
-	entry, isListed := s.ledger.Lookup(scrub.Key{Kind: scrub.KindChecksum, File: fileOf(m.Object), Object: id})
-	if !isListed {
-		return nil
+	epochs := epochsOf(m.History)
+	for _, entry := range s.damageOf(id, fileOf(m.Object)) {
+		isRead := true
+		var err error
+		switch {
+		case entry.Kind == scrub.KindSnapshot:
+			isRead, err = s.history.RecheckFor(ctx, id, epochs, entry.Offset)
+		case entry.Kind == scrub.KindChecksum && !slices.Contains(epochs, fid.MaxEpoch):
+			isRead, err = s.history.ReadsDamage(ctx, id, epochs, entry.Offset)
+		}
+		if err != nil {
+			return err
+		}
+		if !isRead {
+			s.ledger.Forget(entry.Key)
+		}
 	}
-	isRead, err := s.history.ReadsDamage(ctx, id, epochsOf(m.History), entry.Offset)
-	if err == nil && !isRead {
-		s.ledger.Forget(entry.Key)
-	}
-	return err
+	return nil
 }

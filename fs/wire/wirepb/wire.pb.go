@@ -205,7 +205,7 @@ const (
 	// COMBINE is FETCH of the sum of terms, each multiplied by its factor. The range is whole blocks up to the object's end, and at most 1 MiB.
 	HealRequest_COMBINE HealRequest_Verb = 16
 	// DISMISS takes the damaged history of the objects in dismissed, which no file has, off the list of damaged files. It tells damaged_history.
-	// With an object, which only the snapshots of history.epochs have, it takes that off the list unless one of them reads its damaged blocks.
+	// With an object, it takes that damage off the list which the versions of history.epochs do not have. The highest possible epoch is the live object.
 	HealRequest_DISMISS HealRequest_Verb = 17
 )
 

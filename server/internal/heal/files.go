@@ -124,8 +124,6 @@ type File struct {
 	Since time.Time
 	// Token is zero for a file in sync without Compare.
 	Token Token
-	// KeptUpTo is 0 unless the file is a keeper. Only snapshots up to that epoch have it then.
-	KeptUpTo fid.Epoch
 	// Spared is set by the edit of a Change: objects that leave the layout, and must not be destroyed.
 	Spared []layout.Stripe
 	// Foreign is set by the edit of a Change: the new objects do not have the file's history, so its snapshots are lost.
@@ -205,9 +203,6 @@ func (g *Files) read(t *mdd.Txn, f fid.FID, n *record.Inode) (*File, error) {
 	}
 	file := &File{Attr: n.Attr, Writers: g.hasWriters(f), readAt: now}
 	file.OldClients = g.o.OldClients(f, layout.IsMirrored(n.Layout))
-	if n.IsKeeper() {
-		file.KeptUpTo = n.Kept().Epoch
-	}
 	if watched {
 		file.Adopted = p.adopted
 		file.Restored = p.adopted && t.HealEntry(f) == record.HealRestored

@@ -78,18 +78,20 @@ func (h *Healer) mayHave(f fid.FID, object layout.Stripe) bool {
 	return slices.ContainsFunc(slices.Collect(file.Layout.Objects), func(c layout.Copy) bool { return c.Stripe == object })
 }
 
-// dismissUnread has the OST take a keeper off its list of damaged files, if the remaining snapshots have their own images of the damaged
-// blocks. It leaves files with copies to their repair.
+// dismissUnread has the OST take a file off its list, if the damage is only in versions that nobody can read. It leaves files with copies
+// to their repair.
 func (l *link) dismissUnread(f fid.FID) {
 	file, err := l.h.o.Files.File(f)
-	if err != nil || file.KeptUpTo == 0 || file.Layout.HasCopies() {
+	if err != nil || file.Layout.HasCopies() || len(l.h.o.Epochs()) == 0 {
+		return
+	}
+	epochs, err := l.h.o.Files.EpochsRead(f)
+	if err != nil {
 		return
 	}
 	holders := new(wirepb.HistoryRequest)
-	for _, epoch := range l.h.o.Epochs() {
-		if epoch <= file.KeptUpTo {
-			holders.Epochs = append(holders.Epochs, uint32(epoch))
-		}
+	for _, epoch := range epochs {
+		holders.Epochs = append(holders.Epochs, uint32(epoch))
 	}
 	for c := range file.Layout.Objects {
 		if c.OST != l.Index() {

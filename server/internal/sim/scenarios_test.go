@@ -62,6 +62,7 @@ func scenarios() map[string]scenario {
 		"damage that nobody reads is not listed":         {hosts: 3, run: (*run).rotBehindSnapshot},
 		"restore lists a file without objects":           {hosts: 3, run: (*run).restoreAfterEmptyingCoded},
 		"new copy gets history of unknown snapshots":     {hosts: 3, run: (*run).rebuildBehindUnknownSnapshot},
+		"rollback blames no file of the trash":           {hosts: 3, trash: true, run: (*run).rollBackUnderTrash},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
@@ -497,4 +498,14 @@ func (r *run) rebuildBehindUnknownSnapshot() {
 	r.restoreWithout(nil, nil)
 	r.recover()
 	r.destroyOST(r.hosts[1])
+}
+
+// rollBackUnderTrash loses an OST's part of a snapshot that has none of its files.
+func (r *run) rollBackUnderTrash() {
+	r.unlinkFiles(r.putFiles(1, striping{stripes: 3, copies: 1}))
+	h := r.hosts[1]
+	image, err := h.oss.running.disk.Image()
+	r.must(err)
+	r.takeSnapshot()
+	r.rollBackTo(h, image)
 }

@@ -70,9 +70,14 @@ func (s *Store) verifyRecord(e *env.Env, key []byte) (int64, error) {
 
 // checkVersions reports the object if a version is void. A version of an object that had never been written is left out,
 // since its file is most likely younger than the snapshot, unless the MDT has named the object and its file.
-func (p *past) checkVersions() error {
+func (p *past) checkVersions() error { return p.checkVersionsOf(p.state.epochs) }
+
+func (p *past) checkVersionsOf(epochs history.Epochs) error {
 	for i := range p.state.cuts {
 		c := &p.state.cuts[i]
+		if !epochs.Has(c.Epoch) {
+			continue
+		}
 		named := c.doubts(p.id) && !p.live.Owner.File.IsZero()
 		if h := p.headerAt(c.Epoch); !p.isSound(c) && (h.size > 0 || h.transno > 0 || named) {
 			return p.report(0, detailVoid)
@@ -107,10 +112,15 @@ func (p *past) verifySegment(index uint64, epoch fid.Epoch) (int64, error) {
 // Recheck reports whether an object's history is damaged. It begins at the offset where damage was found, so it reads
 // little while that is there.
 func (s *Store) Recheck(ctx context.Context, id fid.ObjectID, offset uint64) (damaged bool, err error) {
+	return s.RecheckFor(ctx, id, s.state.Load().epochs, offset)
+}
+
+// RecheckFor is Recheck, except that a void version counts only in one of some epochs, which are in ascending order.
+func (s *Store) RecheckFor(ctx context.Context, id fid.ObjectID, epochs []fid.Epoch, offset uint64) (damaged bool, err error) {
 	e, start := env.New(), segmentKey(id, offset/segmentBytes, 0)
 	p, err := s.acquire(e, id, false)
 	if err == nil {
-		err = p.checkVersions()
+		err = p.checkVersionsOf(epochs)
 		p.release(false)
 	}
 	if err == nil {
