@@ -95,10 +95,16 @@ func (q *request) expectWriter(f fid.FID) {
 
 // dismissWriter undoes expectWriter, once the client has become a writer or the request has failed.
 func (q *request) dismissWriter() {
-	if !q.expected.IsZero() {
-		q.h.periods.Dismiss(q.expected)
-		q.expected = fid.FID{}
+	f := q.expected
+	if f.IsZero() {
+		return
 	}
+	// The writer takes the size from one copy, and the comparison may leave the file with that of another.
+	if q.h.periods.NeedsVerification(f) && q.h.opens.isWriter(f, q.xs) {
+		q.h.opens.taint(f)
+	}
+	q.h.periods.Dismiss(f)
+	q.expected = fid.FID{}
 }
 
 // beforeEdit comes before a client's change of n's layout that a replay computes anew. Settling and FAIL_COPY make generations without waiting

@@ -59,3 +59,16 @@ func TestNoCrashBringsBackTheSizeOfBeforeASwap(t *testing.T) {
 		t.Errorf("after the crash: %v, error %v; want a size that is not valid", r.GetAttr(), err)
 	}
 }
+
+// An evicted writer may still change a copy that the next writer does not ask for its size.
+func TestSizeIsNotValidWhileTheCopiesAreInDoubt(t *testing.T) {
+	c := newCluster(t)
+	cl := c.client()
+	f := cl.laidOut("f", twoCopies())
+	succeeds(t, c.h.Healing().Doubt(t.Context(), f))
+	opened := got(cl.open(root, f, posix.OWronly))(t)
+	succeeds(t, cl.closeFile(f, opened.Handle, report(5, 6000000000, 0, true)))
+	if r, err := cl.getattr(f); err != nil || r.Attr.SizeValid {
+		t.Errorf("got %v, error %v; want a size that is not valid", r.GetAttr(), err)
+	}
+}

@@ -135,6 +135,12 @@ func (s *Periods) NeedVerification(f fid.FID) bool {
 	})
 }
 
+// NeedsVerification reports whether f has a reason to compare that no comparison has lifted.
+func (s *Periods) NeedsVerification(f fid.FID) bool {
+	p, _ := s.get(f)
+	return p.unverified
+}
+
 // compared lifts the need for verification that file shows, unless there is a newer one.
 func (s *Periods) compared(file *File) (lifted bool) {
 	s.update(file.FID, func(p period, _ uint64) period {
