@@ -88,15 +88,19 @@ func (w *withdrawal) scan(ctx context.Context) error {
 	var l layout.Layout
 	var undecodable error
 	inodes := w.files.ops.NS.ScanUsers([]layout.OSTIndex{w.OST}, fid.FID{})
+	hasSnapshots := w.files.ops.NS.Snapshots.List().Retains()
 	err := inodes.Each(ctx, func(n *record.Inode) bool {
-		if !n.IsFile() || !w.mayHaveChanged(n) {
-			return true
-		}
 		f := n.FID
-		if err := l.Decode(n.Layout); err != nil {
-			undecodable = fmt.Errorf("the layout of %v: %w", f, err)
-		} else if w.uses(&l) {
-			all.Go(func() error { return w.withdraw(ctx, f) })
+		switch {
+		case !n.IsFile():
+		case w.mayHaveChanged(n):
+			if err := l.Decode(n.Layout); err != nil {
+				undecodable = fmt.Errorf("the layout of %v: %w", f, err)
+			} else if w.uses(&l) {
+				all.Go(func() error { return w.withdraw(ctx, f) })
+			}
+		case hasSnapshots && l.Decode(n.Layout) == nil && l.HasCopies() && w.uses(&l):
+			all.Go(func() error { return w.queueHistory(ctx, f) })
 		}
 		return true
 	})
@@ -104,6 +108,15 @@ func (w *withdrawal) scan(ctx context.Context) error {
 		err = errors.Join(err, fmt.Errorf("%w: %w", osp.ErrInodesDamaged, damage))
 	}
 	return errors.Join(all.Wait(), err)
+}
+
+// queueHistory has the healer compare what snapshots have of an unchanged file, since the OST may have lost its part in them. The OST
+// reports that itself only for objects that were written: the others do not know their file.
+func (w *withdrawal) queueHistory(ctx context.Context, f fid.FID) error {
+	if err := w.files.Doubt(ctx, f); !errors.Is(err, ErrGone) {
+		return err
+	}
+	return nil
 }
 
 func (w *withdrawal) mayHaveChanged(n *record.Inode) bool {

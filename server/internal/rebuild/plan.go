@@ -92,10 +92,13 @@ func (x situation) plan() (p plan) {
 }
 
 // uncheckedOST returns an OST that keeps the doubt about a settled file alive. Its object may be the missing one, and no OST reports that.
-func (x situation) uncheckedOST() (layout.OSTIndex, bool) {
+// With snapshots, the OST may also have been put back, and lack the history of an empty object.
+func (x situation) uncheckedOST(hasSnapshots bool) (layout.OSTIndex, bool) {
 	for s := range stripesAndShardsOf(&x.file.Layout) {
 		for _, c := range s.filter(inSync) {
-			if o := x.osts[c.OST]; o.expected || s.component.Coded() && !o.ready && !o.overdue {
+			o := x.osts[c.OST]
+			awaitsAbsent := s.component.Coded() || hasSnapshots
+			if o.expected || awaitsAbsent && !o.ready && !o.overdue {
 				return c.OST, true
 			}
 		}

@@ -209,7 +209,7 @@ func (w work) compare(ctx context.Context) error {
 		if err := w.repair(ctx); err != nil && !errors.Is(err, errDamaged) {
 			return err
 		}
-		if ost, found := w.x.uncheckedOST(); found {
+		if ost, found := w.x.uncheckedOST(len(w.o.Epochs()) > 0); found {
 			return fmt.Errorf("its object on %s is yet to be checked: that OST is down", w.link(ost).Name())
 		}
 		_, err := w.o.Files.Compared(ctx, file)

@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/simdisk"
 	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/server/internal/sim/model"
 )
@@ -63,6 +64,7 @@ func scenarios() map[string]scenario {
 		"restore lists a file without objects":           {hosts: 3, run: (*run).restoreAfterEmptyingCoded},
 		"new copy gets history of unknown snapshots":     {hosts: 3, run: (*run).rebuildBehindUnknownSnapshot},
 		"rollback blames no file of the trash":           {hosts: 3, trash: true, run: (*run).rollBackUnderTrash},
+		"rollback repairs the history of empty objects":  {hosts: 3, run: (*run).rollBackEachOST},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
@@ -508,4 +510,25 @@ func (r *run) rollBackUnderTrash() {
 	r.must(err)
 	r.takeSnapshot()
 	r.rollBackTo(h, image)
+}
+
+// rollBackEachOST has files whose second stripe was never written, so that its objects do not know their file.
+func (r *run) rollBackEachOST() {
+	s := striping{stripes: 2, copies: 2}
+	for range 6 {
+		r.createFile(r.mounts[0], r.newName("f"), &model.Inode{Mode: 0o644, Owner: users()[0], Survives: 1}, s, r.randomBytes(100))
+	}
+	r.syncMounts()
+	time.Sleep(time.Minute)
+	var images []simdisk.Image
+	for _, h := range r.hosts {
+		image, err := h.oss.running.disk.Image()
+		r.must(err)
+		images = append(images, image)
+	}
+	r.takeSnapshot()
+	for n, h := range r.hosts {
+		r.rollBackTo(h, images[n])
+		r.recover()
+	}
 }

@@ -396,6 +396,7 @@ func (r *run) takeFromTrash(i *model.Inode) string {
 		return ""
 	}
 	at := r.newName("t")
+	r.awaitMDT() // In its recovery it refuses to change the trash.
 	defer r.bounded("trash restore")()
 	r.note("lfs trash restore %s (%s) --to %s", entry.Path, i.ID, at)
 	request := requestFor(entry)
@@ -419,6 +420,7 @@ func (r *run) emptyTrash() func() {
 	}
 	return func() {
 		r.checkTrash()
+		r.awaitMDT()
 		r.note("lfs trash empty")
 		if r.model.Has(model.MDTFull) && len(r.model.Snapshots) > 0 { // What snapshots have stays, since its purge takes room.
 			_, err := r.mds().EmptyTrash(background, virtual.TrashRequest{})
