@@ -290,7 +290,8 @@ func (r *run) rename() func() {
 }
 
 func (r *run) link() func() {
-	from, i := r.anyPath(isFile)
+	// The lookup of a file whose writer has died asks its OSTs for the size, and waits for one that is out.
+	from, i := r.anyPath(func(i *model.Inode) bool { return isFile(i) && !(r.anyOSTOut() && r.mayFail(i)) })
 	if i == nil || len(r.model.Live) >= maxNames {
 		return nil
 	}
