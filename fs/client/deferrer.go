@@ -83,8 +83,8 @@ func (c *Client) Follow(dir fid.FID, at Entry) {
 		if got, cached := c.CachedName(at.Parent, at.Name); err == nil && cached && got == dir {
 			return
 		}
-		if m, ok := c.kernel.Load().Kernel.(Mover); ok {
-			m.MayMove(dir)
+		if k := c.kernel.Load(); k != nil {
+			metaKernel{k.Kernel}.MayMove(dir)
 		}
 	})
 }
