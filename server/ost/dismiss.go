@@ -67,10 +67,15 @@ func (d *dismissals) remember(key scrub.Key) {
 func (s scrubTarget) dismissUnread(ctx context.Context, m *wirepb.HealRequest) error {
 	id := fid.ObjectID{Group: m.Object.Group, ID: m.Object.Id}
 	epochs := epochsOf(m.History)
+	if len(epochs) == 0 { // The object's own record goes on refusing reads.
+		s.ledger.Forget(scrub.Key{Kind: scrub.KindOutdated, File: fileOf(m.Object), Object: id})
+	}
 	for _, entry := range s.damageOf(id, fileOf(m.Object)) {
 		isRead := true
 		var err error
 		switch {
+		case len(epochs) == 0:
+			isRead = false
 		case entry.Kind == scrub.KindSnapshot:
 			isRead, err = s.history.RecheckFor(ctx, id, epochs, entry.Offset)
 		case entry.Kind == scrub.KindChecksum && !slices.Contains(epochs, fid.MaxEpoch):

@@ -78,26 +78,48 @@ func (h *Healer) mayHave(f fid.FID, object layout.Stripe) bool {
 	return slices.ContainsFunc(slices.Collect(file.Layout.Objects), func(c layout.Copy) bool { return c.Stripe == object })
 }
 
-// dismissUnread has the OST take a file off its list, if the damage is only in versions that nobody can read. It leaves files with copies
-// to their repair.
+// dismissUnread has the OST take a file off its list, if nobody reads the damage: it is in a shard that the layout has given up, or only in
+// versions that nobody can read. It leaves other files with copies to their repair.
 func (l *link) dismissUnread(f fid.FID) {
 	file, err := l.h.o.Files.File(f)
-	if err != nil || file.Layout.HasCopies() || len(l.h.o.Epochs()) == 0 {
+	if err != nil {
+		return
+	}
+	for c := range file.Layout.Objects {
+		if c.OST == l.Index() && isLostShard(&file.Layout, c) { // Its replacement may have to wait for an OST.
+			l.dismiss(f, c, nil)
+		}
+	}
+	if file.Layout.HasCopies() || len(l.h.o.Epochs()) == 0 {
 		return
 	}
 	epochs, err := l.h.o.Files.EpochsRead(f)
 	if err != nil {
 		return
 	}
+	for c := range file.Layout.Objects {
+		if c.OST == l.Index() {
+			l.dismiss(f, c, epochs)
+		}
+	}
+}
+
+// isLostShard reports whether an object of a layout is a data shard that is decoded instead of read.
+func isLostShard(l *layout.Layout, object layout.Copy) bool {
+	c, _ := l.FindCopy(object.Stripe)
+	if c == nil || !c.Coded() || c.IsParity(object.Index) {
+		return false
+	}
+	shard, isRead := c.ShardAt(object.Index)
+	return !isRead && shard.Stripe == object.Stripe
+}
+
+// dismiss sends DISMISS for an object of a file, which is read in these epochs. After an error the damage stays listed.
+func (l *link) dismiss(f fid.FID, c layout.Copy, epochs []fid.Epoch) {
 	holders := new(wirepb.HistoryRequest)
 	for _, epoch := range epochs {
 		holders.Epochs = append(holders.Epochs, uint32(epoch))
 	}
-	for c := range file.Layout.Objects {
-		if c.OST != l.Index() {
-			continue
-		}
-		object := &wirepb.Object{Group: c.Object.Group, Id: c.Object.ID, OwnerSeq: uint64(f.Seq), OwnerOid: f.OID}
-		_, _, _ = l.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_DISMISS, Object: object, History: holders}) // It stays listed then.
-	}
+	object := &wirepb.Object{Group: c.Object.Group, Id: c.Object.ID, OwnerSeq: uint64(f.Seq), OwnerOid: f.OID}
+	_, _, _ = l.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_DISMISS, Object: object, History: holders})
 }

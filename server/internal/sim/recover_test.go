@@ -342,7 +342,11 @@ func (r *run) removeLosses() {
 	for _, h := range r.hostsWith(rolledBack) {
 		if h.oss != nil && len(found.listable) > 0 {
 			r.note("lctl set_param obdfilter.%s.outdated=prefer", h.ost)
-			r.succeed("accepting old contents", h.oss.running.setParam("obdfilter.*.outdated", "prefer"))
+			err := h.oss.running.setParam("obdfilter.*.outdated", "prefer")
+			// Beside a lost disk, a shard stays refused if its file is decoded without it, or needs the parity.
+			if status.Of(err) != status.Busy || len(r.hostsWith(diskLost)) == 0 {
+				r.succeed("accepting old contents", err)
+			}
 		}
 	}
 	r.removeFound(found)

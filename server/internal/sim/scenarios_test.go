@@ -65,6 +65,7 @@ func scenarios() map[string]scenario {
 		"new copy gets history of unknown snapshots":     {hosts: 3, run: (*run).rebuildBehindUnknownSnapshot},
 		"rollback blames no file of the trash":           {hosts: 3, trash: true, run: (*run).rollBackUnderTrash},
 		"rollback repairs the history of empty objects":  {hosts: 3, run: (*run).rollBackEachOST},
+		"shard that was given up is not listed":          {hosts: 3, run: (*run).rollBackBesideLostDisk},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
@@ -531,4 +532,22 @@ func (r *run) rollBackEachOST() {
 		r.rollBackTo(h, images[n])
 		r.recover()
 	}
+}
+
+// rollBackBesideLostDisk leaves coded files that can be read from their first stripe, but whose missing shard cannot be made anew.
+func (r *run) rollBackBesideLostDisk() {
+	h := r.hosts[1]
+	image, err := h.oss.running.disk.Image()
+	r.must(err)
+	var paths []string
+	for range 12 {
+		at := r.newName("f")
+		r.createFile(r.mounts[0], at, &model.Inode{Mode: 0o644, Owner: users()[0], Survives: 1}, twoPlusOne(), r.randomBytes(100))
+		paths = append(paths, at)
+	}
+	r.syncMounts()
+	r.codeFiles(paths)
+	r.rollBackTo(h, image)
+	time.Sleep(200 * time.Millisecond)
+	r.destroyOST(r.hosts[2])
 }
