@@ -393,8 +393,10 @@ func (r *run) removeLostFile(at string) {
 // checkLists waits until each unreadable file is listed, and no other that the model knows.
 func (r *run) checkLists(found losses) {
 	var serving []uint32
-	for _, h := range r.servingHosts() {
-		serving = append(serving, h.index)
+	for _, h := range r.hosts {
+		if r.trouble[h]&diskLost == 0 { // A host that was away has been started for the recovery.
+			serving = append(serving, h.index)
+		}
 	}
 	var missing, sound []string
 	var isGreen bool
