@@ -63,7 +63,7 @@ func (h *Handle) noteCachedReads() {
 		return
 	}
 	in.mu.Lock()
-	pages, wrote := r.hadPages || in.paged || in.filled.Load(), h.write && in.hasMtime
+	pages, wrote := r.hadPages || in.paged || in.filled.Load(), h.write && in.times.mtime.moved
 	in.mu.Unlock()
 	if pages && !wrote && in.accessed(h.atime) {
 		h.c.dropKernelAttr(in.fid)
@@ -167,7 +167,7 @@ func (r *fileAtimeReport) Reported(err error) {
 	c := in.c
 	defer c.put(in)
 	in.mu.Lock()
-	t, taken := in.reportedAtime, in.hasAtime && err == nil
+	t, taken := in.times.reportedAtime, in.times.atime.moved && err == nil
 	in.mu.Unlock()
 	c.meta.MarkChanged(in.fid) // A reply that is under way may have the old time.
 	if !taken || !c.meta.AdvanceAtime(in.fid, t) {

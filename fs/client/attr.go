@@ -24,6 +24,7 @@ func (c *Client) Getattr(ctx context.Context, who *mdc.Caller, f fid.FID, a *att
 	var o *overlap
 	if in != nil {
 		defer c.put(in)
+		defer in.relearnSoon()
 	} else {
 		o = c.ahead.stat(f.Ino())
 	}
@@ -106,6 +107,7 @@ func (c *Client) fillStat(ctx context.Context, e *mdc.Entry, in *inode, a *attr.
 // glimpse asks the OSTs for a file's size and the time of its last write. Of two times of modification the one counts that
 // was set last, by a write or by utimes.
 func (c *Client) glimpse(ctx context.Context, e *mdc.Entry, in *inode, a *attr.Attr) error {
+	asked := c.meta.Now()
 	file, done, err := c.dataOf(ctx, e, in)
 	if err != nil {
 		return err
@@ -116,6 +118,9 @@ func (c *Client) glimpse(ctx context.Context, e *mdc.Entry, in *inode, a *attr.A
 		return fmt.Errorf("client: size of %v: %w", a.FID, err)
 	}
 	sized(a, &s)
+	if in == nil && !s.Missing && !c.inodes.inUse(a.FID) {
+		c.meta.KeepSize(asked, a)
+	}
 	return nil
 }
 
@@ -196,6 +201,8 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 		in.handles++
 		in.mu.Unlock()
 		defer c.release(in, 0)
+		in.holdWriter()
+		defer in.endChange()
 		in.queuedTruncate.Store(true)
 		defer in.queuedTruncate.Store(false)
 		if err := c.checkSize(ctx, who, in, want.Size); err != nil {
@@ -228,7 +235,7 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 	}
 	if valid.Has(attr.ValidSize) {
 		in.mu.Lock()
-		in.writer, in.ticket = true, e.Ticket
+		in.writer.become(e.Ticket)
 		in.mu.Unlock()
 		if err := in.attach(ctx, e); err != nil {
 			return err
@@ -244,7 +251,7 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 // forgetAccess comes before the access time alone is set. The report of an earlier read would move it afterwards: only changes of mtime open a generation.
 func (in *inode) forgetAccess(ctx context.Context) error {
 	in.mu.Lock()
-	in.hasAtime = false
+	in.times.atime.moved = false
 	in.mu.Unlock()
 	return in.mdt.MDC.DrainReports(ctx)
 }
@@ -254,7 +261,7 @@ func (c *Client) tellSpace(ctx context.Context, in *inode) error {
 	writer, file := false, (*lov.File)(nil)
 	if in != nil {
 		in.mu.Lock()
-		writer, file = in.writer, in.file
+		writer, file = in.writer.counted(), in.file
 		in.mu.Unlock()
 	}
 	if !writer || file == nil {
@@ -273,13 +280,15 @@ func (in *inode) follow(e *mdc.Entry, valid attr.Valid) {
 	if in.last = e.Attr; valid.Any(attr.ValidMode | attr.ValidFlags) {
 		in.doubtCapsLocked()
 	}
-	if e.Attr.SetattrGen > in.gen {
-		in.written.ctime = attr.Time{}
-		in.hasMtime = in.hasMtime && !valid.Any(attr.ValidMtime|attr.ValidMtimeNow)
+	if e.Attr.SetattrGen > in.times.gen {
+		in.times.onOSTs.ctime = attr.Time{}
+		if valid.Any(attr.ValidMtime | attr.ValidMtimeNow) {
+			in.times.mtime.moved = false
+		}
 		in.followGenLocked(&e.Attr)
 	}
 	if valid.Any(attr.ValidAtime | attr.ValidAtimeNow) {
-		in.hasAtime = false
+		in.times.atime.moved = false
 		in.notReads.Add(1)
 	}
 	if in.file != nil && valid.Any(attr.ValidUID|attr.ValidGID|attr.ValidProjID) {
@@ -309,6 +318,10 @@ func (c *Client) checkSize(ctx context.Context, who *mdc.Caller, in *inode, size
 
 // truncateAnnounced is truncateData for a setattr or open, to which the MDT has replied with e.
 func (c *Client) truncateAnnounced(ctx context.Context, in *inode, e *mdc.Entry, size uint64) error {
+	if err := in.beginChange(ctx, e); err != nil {
+		return err
+	}
+	defer in.endChange()
 	if in.file.HasSeal() { // A thaw may take minutes. Neither the lock that came with e nor the file's other writers can wait so long.
 		c.mdts.Unpin(e)
 		if err := in.file.ThawEnd(ctx, size); err != nil {

@@ -2,9 +2,11 @@ package client
 
 import (
 	"context"
+	"time"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/wire"
 )
 
 // This file decides, at the open, whether a handle's calls go through the kernel's page cache.
@@ -12,28 +14,75 @@ import (
 // Growing reports whether others may be writing a file that was opened to be read.
 func (h *Handle) Growing() bool { return !h.write && !h.Alone() }
 
+// OtherWriters is what the other clients could do to the file when it was opened. It is never wire.WritersUnknown.
+func (h *Handle) OtherWriters() wire.Writers { return h.others }
+
+// meetWriters takes what the reply to an open has stated of the other writers, and returns it. For an MDT that states nothing the lock on
+// the size tells. writes says that the open is for writing.
+func (in *inode) meetWriters(stated wire.Writers, writes bool) wire.Writers {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	known := in.knowsLocked()
+	if stated == wire.WritersUnknown {
+		stated = wire.WritersActive
+		if known {
+			stated = wire.WritersNone
+		}
+	}
+	if writes {
+		in.writer.sole = known && stated == wire.WritersNone
+	}
+	if stated == wire.WritersActive {
+		in.size.claimRelearn(time.Now()) // The open has just asked.
+	}
+	return stated
+}
+
+// SoleWriter reports whether no other client can have stored into a mapping of the file since this mount has opened it for writing.
+func (h *Handle) SoleWriter() bool {
+	h.in.mu.Lock()
+	defer h.in.mu.Unlock()
+	return h.in.writer.sole && h.in.knowsLocked()
+}
+
+// SetBypassReason tells why a handle that was just opened goes past the kernel's pages, for `lfs why`.
+func (h *Handle) SetBypassReason(reason kernelcache.BypassReason) {
+	h.in.mu.Lock()
+	defer h.in.mu.Unlock()
+	h.reason = reason
+	if reason != kernelcache.NotBypassed {
+		h.in.uncached[reason]++
+	}
+}
+
+// leaveCaching undoes Join and SetBypassReason.
+func (h *Handle) leaveCaching() {
+	if !h.joined && h.reason == kernelcache.NotBypassed {
+		return
+	}
+	h.in.mu.Lock()
+	defer h.in.mu.Unlock()
+	if h.joined {
+		h.in.joins.remove(h.epoch)
+	}
+	if h.reason != kernelcache.NotBypassed {
+		h.in.uncached[h.reason]--
+	}
+}
+
 // Join is for a handle that was just opened to read and write a file that others may write, and whose calls go past the
 // kernel's pages. While it is open these are filled under write locks: the kernel tells of no store, and writes whole pages
 // back, so that two clients with one page would undo each other's stores. Only the first of a file's writers has pages under
 // read locks, which no write lock goes with.
 func (h *Handle) Join() {
 	h.joined = true
-	h.joins(1)
+	h.in.mu.Lock()
+	defer h.in.mu.Unlock()
+	h.in.joins.add(h.epoch)
 }
 
-// joins adds to the count of joined handles, and returns it. Those of before an eviction do not count: the MDT grants no write lock for them.
-func (h *Handle) joins(n int) int {
-	in := h.in
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if h.epoch > in.joinedIn {
-		in.joined, in.joinedIn = 0, h.epoch
-	}
-	if h.epoch == in.joinedIn {
-		in.joined += n
-	}
-	return in.joined
-}
+// Bypasses reports whether Bypass or AvoidPages has made the handle go past the page cache.
+func (h *Handle) Bypasses() bool { return h.bypasses }
 
 // Paged reports whether writes go through the kernel's pages.
 func (h *Handle) Paged() bool { return h.forced || !h.append && !h.direct && !h.joined && !h.bypasses }

@@ -59,6 +59,8 @@ type Options struct {
 	Leased func() bool
 	// MayAnnounce reports whether the MDT passes notices of truncates on to other clients. nil: it does not.
 	MayAnnounce func() bool
+	// MayResume reports whether the MDT has wire.FeatureStepDown. nil: it has not.
+	MayResume func() bool
 	// Trusted reports whether the MDT takes this client's ids and capabilities as they are. nil: it may not.
 	Trusted func() bool
 	// NamesMax bounds the names that are remembered to answer lookups of absent ones.
@@ -82,6 +84,8 @@ type Client struct {
 	streamers streamers
 	// notices numbers the truncates that this client announces.
 	notices atomic.Uint64
+	// stepDowns counts the times that it has stepped down as the writer of any file.
+	stepDowns atomic.Uint64
 
 	mdts   *lmv.Table
 	meta   *metacache.Cache

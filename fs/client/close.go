@@ -51,8 +51,7 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 	writes, mapped := h.writers.count(), h.in.mappedWrites.Load()
 	unwritten := file.Unwritten()
 	if !unwritten && file.LastFailure().Number == h.told.Load() {
-		h.flushed(writes, mapped)
-		return nil
+		return h.flushed(ctx, writes, mapped)
 	}
 	if mapped == h.in.mappedFlushed.Load() && h.Inherited(thread) {
 		return nil
@@ -65,7 +64,9 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 			return h.in.ioError(err)
 		}
 	}
-	h.flushed(writes, mapped)
+	if err := h.flushed(ctx, writes, mapped); err != nil {
+		return err
+	}
 	if file.LastFailure().Number == h.told.Load() || sameProcess(processesOf(h.c.kernel.Load()), thread, h.thread) {
 		return h.Flush()
 	}
@@ -80,9 +81,10 @@ func (h *Handle) Inherited(thread uint32) bool {
 }
 
 // flushed notes that so many writes through the handle, and so many mapped writes to its file, have been written back.
-func (h *Handle) flushed(writes, mapped uint64) {
+func (h *Handle) flushed(ctx context.Context, writes, mapped uint64) error {
 	h.writers.flushed(writes)
-	h.in.mappedFlushed.Store(mapped)
+	stored := h.in.mappedFlushed.Swap(mapped) != mapped
+	return h.in.noteClose(ctx, stored)
 }
 
 // UnlockInBackground releases an owner's fcntl locks for a close whose caller was killed during the write-back. The request must still be sent, and

@@ -8,10 +8,12 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
 	"golang.org/x/sys/unix"
 )
 
@@ -33,6 +35,10 @@ type Handle struct {
 	reserved atomic.Bool
 	// forced says that it goes through the pages in spite of all that: see ForcePages.
 	forced bool
+	// reason is why it goes past the pages: see SetBypassReason.
+	reason kernelcache.BypassReason
+	// others is what the other clients could do to the file at the open.
+	others wire.Writers
 	// thread has opened it.
 	thread uint32
 	// user is one more than that thread's uid, and job its job.
@@ -101,7 +107,7 @@ func (h *Handle) Read(ctx context.Context, b []byte, off uint64) (int, error) {
 	}
 	h.in.filled.Store(true)
 	h.usesPages()
-	n, err := h.in.file.ReadPages(ctx, b, off, lov.How{Sole: h.joins(0) > 0, Reader: &h.reader})
+	n, err := h.in.file.ReadPages(ctx, b, off, lov.How{Sole: h.sharesMappings(), Reader: &h.reader})
 	if err == nil {
 		h.bytesRead.Add(uint64(n))
 		h.noteRead()
@@ -185,6 +191,12 @@ func (h *Handle) writeNow(ctx context.Context, w *Write) (int, error) {
 		if err := h.c.killPriv(ctx, w.KillPriv, h.in, h.squashed); err != nil {
 			return 0, err
 		}
+	}
+	if !w.Mapped {
+		if err := h.in.beginChange(ctx, nil); err != nil {
+			return 0, err
+		}
+		defer h.in.endChange()
 	}
 	h.usesPages()
 	h.fills()
@@ -328,6 +340,10 @@ func (h *Handle) Fallocate(ctx context.Context, who *mdc.Caller, mode uint32, of
 	if err := h.c.killPriv(ctx, unprivileged(who), h.in, h.squashed); err != nil {
 		return err
 	}
+	if err := h.in.beginChange(ctx, nil); err != nil {
+		return err
+	}
+	defer h.in.endChange()
 	if err := h.in.io.lock(ctx); err != nil {
 		return err
 	}
@@ -379,9 +395,7 @@ func (h *Handle) Release() {
 	if !h.cached.flushed.Load() {
 		h.noteCachedReads()
 	}
-	if h.joined {
-		h.joins(-1)
-	}
+	h.leaveCaching()
 	if h.readsPages {
 		h.in.pagedReaders.Add(-1)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/internal/lmv"
 	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/layout"
@@ -44,11 +45,11 @@ type inode struct {
 	refs int
 	// file is the data, nil until the layout is known. guarded by mu; set once
 	file *lov.File
-	// known says that file's size is the truth, because nobody else can change it while the MDT's Update lock is held and
-	// this mount knew it. guarded by mu
-	known bool
-	// heard says that the kernel has had the right size since it became known, truncating that this mount is changing it: see kernelsize.go. guarded by mu
-	heard, truncating bool
+	// size, times, writer and closing are guarded by mu.
+	size    fileSize
+	times   fileTimes
+	writer  writerRole
+	closing closing
 	// mappable says that the file was opened with O_RDWR. guarded by mu
 	mappable bool
 	// paged says that the file was opened to be written through the kernel's pages. guarded by mu
@@ -57,38 +58,16 @@ type inode struct {
 	pagedReaders atomic.Int32
 	// resized says that this process has changed the kernel's size since the last write.
 	resized atomic.Bool
-	// losses is how often the file had lost data when its size became known. guarded by mu
-	losses  uint32
 	handles int
-	// joined counts the handles after Join, of the eviction epoch joinedIn. guarded by mu
-	joined   int
-	joinedIn uint32
+	// joins is guarded by mu.
+	joins joins
+	// uncached counts the handles that go past the kernel's pages, by their reason. guarded by mu
+	uncached [kernelcache.BypassReasons]int32
 	// renewed is when its LAYOUT lock last went unused. guarded by mu
 	renewed time.Time
-	// writer says that the MDT counts this mount among the file's writers. guarded by mu
-	writer bool
-	// ticket proves that to an MDT that was started again. guarded by mu
-	ticket uint64
-	// retiring says that the file is being written back after its last close; again that it was opened and closed once
-	// more since that began; lost that some of it could not be stored. guarded by mu
-	retiring, again, lost bool
-	// closing is the handle that the report of the running retirement closes, 0 for none. guarded by mu
-	closing uint64
 	// caps is what is known of the file's capabilities; capsChanges counts how often that was given up. guarded by mu
 	caps        caps
 	capsChanges uint32
-	// gen is the setattr generation that the times below follow. guarded by mu
-	gen      uint32
-	mtime    attr.Time
-	hasMtime bool
-	atime    attr.Time
-	hasAtime bool
-	// reportedAtime is the access time that was last queued in a report of its own. guarded by mu
-	reportedAtime attr.Time
-	// next is what other clients are expected to do with the file once it is closed. guarded by mu
-	next metacache.NextUse
-	// written is what the OSTs said of the last write when the size became known: a writer that is lost has not told the MDT. guarded by mu
-	written struct{ mtime, ctime attr.Time }
 	// last are the attributes that the MDT gave last, for permission bits and times. guarded by mu
 	last attr.Attr
 	gone bool
@@ -172,7 +151,7 @@ func (t *table) inUse(f fid.FID) bool {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.handles > 0 || in.writer
+	return in.handles > 0 || in.writer.counted()
 }
 
 // find returns the inode with a reference, nil if the mount has none.
@@ -295,12 +274,12 @@ func (in *inode) learnSize(ctx context.Context, file *lov.File, a *attr.Attr) er
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	w.Known(size)
-	in.written.mtime, in.written.ctime = s.Mtime, s.Ctime
+	in.times.onOSTs.mtime, in.times.onOSTs.ctime = s.Mtime, s.Ctime
 	if told && file.Dirty() == 0 {
 		file.SetBlocks(size, a.Blocks)
 	}
 	if alone && in.mdt.LockLosses() == lockLosses {
-		in.known, in.heard, in.losses = true, false, losses
+		in.size.learn(losses)
 		file.SetExclusive(true)
 		if file.Losses() != losses { // perhaps a moment ago
 			file.SetExclusive(false)
@@ -311,7 +290,14 @@ func (in *inode) learnSize(ctx context.Context, file *lov.File, a *attr.Attr) er
 
 // knowsLocked reports whether the size kept here is the truth.
 func (in *inode) knowsLocked() bool {
-	return in.known && in.file != nil && in.file.Losses() == in.losses
+	return in.sizeStateLocked() >= sizeKnown
+}
+
+func (in *inode) sizeStateLocked() sizeState {
+	if in.file == nil {
+		return sizeShared
+	}
+	return in.size.current(in.file.Losses())
 }
 
 // knows is knowsLocked for who does not hold mu.
@@ -323,7 +309,8 @@ func (in *inode) knows() bool {
 
 // loseSizeLocked notes that others may change the size from now on.
 func (in *inode) loseSizeLocked() {
-	in.known = false
+	in.size.lose()
+	in.writer.sole = false
 	if in.file != nil {
 		in.file.SetExclusive(false)
 	}
@@ -333,7 +320,7 @@ func (in *inode) loseSizeLocked() {
 func (in *inode) follows(a *attr.Attr) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.file != nil && !in.writer && !in.knowsLocked() {
+	if in.file != nil && !in.writer.counted() && !in.knowsLocked() {
 		in.file.SetKnown(a.Size, a.Blocks)
 	}
 }
@@ -378,32 +365,20 @@ func (in *inode) complete(a *attr.Attr) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.knowsLocked() {
-		if !a.SizeValid && in.written.ctime.Compare(a.MtimeAsOf()) > 0 {
-			a.Mtime, a.Ctime = in.written.mtime, a.Ctime.Later(in.written.ctime)
-		}
+		in.times.completeFromOSTs(a)
 		u := in.file.Usage()
 		a.Size, a.Blocks, a.SizeValid = in.file.Size(), u.Blocks+in.file.HeadBlocks(), true
 		a.Volatile = u.Guessed || !u.Sure
 	}
-	if in.hasMtime && in.gen >= a.SetattrGen {
-		// Another mount may have written later. Only a time that utimes has put into the future goes back.
-		if in.mtime.Compare(a.Mtime) > 0 || a.Mtime.Compare(a.Ctime) > 0 {
-			a.Mtime = in.mtime
-		}
-		a.Ctime = a.Ctime.Later(in.mtime)
-	}
-	if in.hasAtime && (in.gen >= a.SetattrGen || in.atime.Compare(a.Ctime) > 0) { // Else another mount has set it since.
-		a.Atime = in.atime
-	}
+	in.times.complete(a)
 }
 
-// wrote notes a change of the data at time t. Calls end in any order, and the OSTs keep the latest.
+// wrote notes a change of the data at time t.
 func (in *inode) wrote(t attr.Time) {
 	in.mu.Lock()
-	if !in.hasMtime || t.Compare(in.mtime) > 0 {
-		in.mtime, in.hasMtime = t, true
-	}
-	in.mu.Unlock()
+	defer in.mu.Unlock()
+	in.times.wrote(t)
+	in.writer.changedAt = t
 }
 
 // accessed notes a read and moves the access time as the policy says. It reports whether that has moved.
@@ -414,37 +389,19 @@ func (in *inode) accessed(policy Atime) bool {
 	t := now()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	old, m, ct := in.last.Atime, in.last.Mtime, in.last.Ctime
-	if in.hasAtime {
-		old = in.atime
-	}
-	if in.hasMtime {
-		m, ct = in.mtime, ct.Later(in.mtime)
-	}
-	if !policy.due(old, m, ct, t) {
-		return false
-	}
-	in.atime, in.hasAtime = t, true
-	return true
+	return in.times.accessed(policy, &in.last, t)
 }
 
 // reportLocked says what the MDT has to know now. done adds that nothing is left to write. After a loss the OSTs know the
 // size better than this mount.
 func (in *inode) reportLocked(done bool) mdc.Report {
-	r := mdc.Report{FID: in.fid, SetattrGen: in.gen, Done: done, Ticket: in.ticket}
-	if in.writer && in.knowsLocked() && !in.lost {
+	r := mdc.Report{FID: in.fid, Done: done, Ticket: in.writer.ticket}
+	if in.writer.counted() && in.knowsLocked() && !in.closing.lost {
 		if u := in.file.Usage(); u.Sure {
 			r.Valid |= attr.ValidSize
 			r.Size, r.Blocks, r.BlocksAt = in.file.Size(), u.Blocks, u.At
 		}
 	}
-	if in.hasMtime {
-		r.Valid |= attr.ValidMtime
-		r.Mtime = in.mtime
-	}
-	if in.hasAtime {
-		r.Valid |= attr.ValidAtime
-		r.Atime = in.atime
-	}
+	in.times.report(&r)
 	return r
 }

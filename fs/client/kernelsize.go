@@ -44,7 +44,7 @@ func (h *Handle) TrustedSize() (size uint64, trusted bool) {
 	return h.in.file.Size(), h.in.trustedLocked()
 }
 
-func (in *inode) trustedLocked() bool { return in.heard && in.knowsLocked() }
+func (in *inode) trustedLocked() bool { return in.sizeStateLocked() == sizeTrusted }
 
 // Unheard is SharedSize for attributes: the size in a if that is shared, else 0.
 //
@@ -65,7 +65,9 @@ func (c *Client) Heard(f fid.FID, size uint64) {
 	defer c.put(in)
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.heard = in.heard || in.knowsLocked() && !in.truncating && in.file.Size() == size
+	if in.file != nil && in.file.Size() == size {
+		in.size.kernelAgrees(in.file.Losses())
+	}
 }
 
 // Resized notes that this process is changing the kernel's size of a file, or has just done so.
@@ -86,14 +88,16 @@ func (in *inode) hearAtOpen(set bool) {
 	told := set || in.c.meta.KernelHasSize(in.fid)
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.heard = in.heard || told && in.handles == 1 && in.knowsLocked()
+	if told && in.handles == 1 {
+		in.size.kernelAgrees(in.file.Losses())
+	}
 }
 
 // truncates marks the start and the end of a truncate. The kernel takes the new size only later, with the reply.
 func (in *inode) truncates(begins bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.truncating, in.heard = begins, false
+	in.size.truncate(begins)
 }
 
 // Size tells the size of an open file, from the targets that hold its data if others may have changed it.
@@ -112,6 +116,7 @@ func (c *Client) Size(ctx context.Context, f fid.FID) (uint64, error) {
 	case known:
 		return file.Size(), nil
 	}
+	defer in.relearnSoon()
 	s, err := file.Glimpse(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("client: size of %v: %w", f, err)

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
 )
 
 // writable reports whether open(2) flags ask for writing.
@@ -52,10 +53,12 @@ func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening
 	k := c.meta.Begin(f, e)
 	changes := writable(flags) || flags&syscall.O_TRUNC != 0
 	k.Writer = changes
-	if flags&syscall.O_ACCMODE == syscall.O_RDWR {
-		e.Want |= ldlm.Update &^ k.Held() // also of a hot inode: without it the handle would Join for all its life
+	if flags&syscall.O_ACCMODE != syscall.O_WRONLY {
+		e.Want |= ldlm.Update &^ k.Held() // Also of a contended inode: without it each read would ask for the size.
 	}
 	if changes {
+		in.holdWriter()
+		defer in.endChange()
 		c.meta.Invalidate(f)
 	}
 	c.heads.Opening(f, e, flags&syscall.O_TRUNC == 0)
@@ -93,6 +96,8 @@ type opening struct {
 	shared *metacache.Open
 	// next is what other clients are expected to do with a new file.
 	next metacache.NextUse
+	// mayBeIdle says that the mount may have stepped down since the MDT has served the open.
+	mayBeIdle bool
 	// adopted says that the kernel has the file open already: see Adopt.
 	adopted bool
 	// sizing is nil but after a crash.
@@ -107,7 +112,7 @@ func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	e := c.entry()
 	defer c.putEntry(e)
 	mdt := c.mdts.Of(parent)
-	epoch := mdt.Epoch()
+	epoch, stepDowns := mdt.Epoch(), c.stepDowns.Load()
 	c.meta.Names.Add(parent.Ino(), entry)
 	k, pk := c.meta.Begin(fid.FID{}, e), c.meta.BeginEntries(parent)
 	k.Writer = writable(what.Flags)
@@ -121,7 +126,15 @@ func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	}
 	c.meta.KeepChange(&k, e, metacache.Entry{Parent: parent, Name: entry})
 	o := opening{flags: what.Flags, epoch: epoch, thread: who.PID, job: who.Job, uid: who.UID, gid: who.GID, next: c.meta.NextUse(parent)}
-	h, err := c.opened(ctx, e, c.get(e.Attr.FID), &o, a)
+	in := c.get(e.Attr.FID)
+	in.holdWriter()
+	defer in.endChange()
+	// The request did not name a file that existed, so nothing has kept the mount from stepping down as a writer of that file.
+	if !e.Created && c.stepDowns.Load() != stepDowns {
+		o.mayBeIdle = true
+		e.OtherWriters = max(e.OtherWriters, wire.WritersIdle)
+	}
+	h, err := c.opened(ctx, e, in, &o, a)
 	if err == nil && e.Created && !what.Tmpfile {
 		if err = c.settle(ctx, &e.Parent, parent); err != nil {
 			h.Release()
@@ -143,9 +156,12 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	trunc := flags&syscall.O_TRUNC != 0 && !e.Created
 	in.mu.Lock()
 	in.handles++
-	in.next = o.next
+	in.closing.next = o.next
 	if writable(flags) || trunc {
-		in.writer, in.ticket = true, e.Ticket
+		in.writer.become(e.Ticket)
+		if o.mayBeIdle {
+			in.writer.state = writerIdle
+		}
 	}
 	in.mappable = in.mappable || flags&syscall.O_ACCMODE == syscall.O_RDWR
 	in.unnamed = e.Attr.Nlink == 0
@@ -192,6 +208,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		h.Release()
 		return nil, err
 	}
+	h.others = in.meetWriters(e.OtherWriters, h.write)
 	in.hearAtOpen(e.Created || trunc || o.adopted)
 	*a = e.Attr
 	in.complete(a)

@@ -59,7 +59,7 @@ func (c *Client) refreshLoop() {
 		}
 		c.inodes.each(func(in *inode) {
 			in.mu.Lock()
-			file, used := in.file, in.handles > 0 || in.writer
+			file, used := in.file, in.handles > 0 || in.writer.counted()
 			in.mu.Unlock()
 			if file != nil && used && c.ctx.Err() == nil {
 				_ = file.Permits().Refresh(c.ctx) // Who needs one asks again, and hears why there is none.

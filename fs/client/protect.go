@@ -87,7 +87,7 @@ func (c *Client) flushMapped(in *inode, s *Setting) {
 		return
 	}
 	in.mu.Lock()
-	writer := in.writer
+	writer := in.writer.counted()
 	in.mu.Unlock()
 	if k := c.kernel.Load(); k != nil && writer {
 		k.DropPages(in.fid, 0, 0)

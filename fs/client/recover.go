@@ -13,8 +13,8 @@ func (c *Client) Writers() (list []mdc.Mark) {
 	c.inodes.eachOf(c.mdts.First(), func(in *inode) {
 		in.mu.Lock()
 		defer in.mu.Unlock()
-		if in.writer {
-			list = append(list, mdc.Mark{FID: in.fid, SetattrGen: in.gen, Ticket: in.ticket})
+		if in.writer.counted() {
+			list = append(list, mdc.Mark{FID: in.fid, SetattrGen: in.times.gen, Ticket: in.writer.ticket})
 			in.queueMtimeLocked() // The MDT no longer knows which changes of ctime came after the last write.
 		}
 	})

@@ -155,7 +155,7 @@ func (c *Client) release(in *inode, handle uint64) {
 // rest of a close. False leaves it to the workers.
 func (c *Client) retireNow(in *inode) bool {
 	in.mu.Lock()
-	in.again = false
+	in.closing.beginRound()
 	file, plain := in.file, !in.gone && in.knowsLocked()
 	in.mu.Unlock()
 	if !plain || file.Dirty() != 0 || !file.Usage().Sure || file.IsShortenedTo(file.Size()) {
@@ -178,17 +178,12 @@ func (in *inode) release(handle uint64) (retire bool) {
 	if last {
 		in.followed.Store(false)
 	}
-	switch {
-	case last && in.writer && !in.retiring:
-		in.retiring, in.closing = true, handle
+	if last && in.writer.counted() && in.closing.lastClose(handle) {
 		in.refs++
 		return true
-	case last && in.retiring:
-		in.again = true
 	}
-	r := mdc.Report{FID: in.fid, Handle: handle, SetattrGen: in.gen, Urgent: in.gone || in.unnamed}
-	if last && in.hasAtime && in.atime != in.reportedAtime && !in.retiring {
-		r.Valid, r.Atime, in.reportedAtime = attr.ValidAtime, in.atime, in.atime
+	r := mdc.Report{FID: in.fid, Handle: handle, SetattrGen: in.times.gen, Urgent: in.gone || in.unnamed}
+	if last && !in.closing.retiring() && in.times.reportAccess(&r) {
 		r.Notify = (*fileAtimeReport)(in)
 		in.refs++
 	}
@@ -213,7 +208,7 @@ func (c *Client) retireLoop(lateFirst bool) {
 // it was closed once more, or its size has become unknown.
 func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 	in.mu.Lock()
-	in.again = false
+	in.closing.beginRound()
 	file, gone := in.file, in.gone && in.handles == 0
 	in.mu.Unlock()
 	var err, sizeErr error // An OST that cannot be asked costs the report its size, but no data.
@@ -287,34 +282,35 @@ func (c *Client) retired(in *inode, err error, knew bool, sized *lov.Sizes) (aga
 	if err != nil {
 		in.lostLocked(err)
 	}
-	if in.again && in.handles == 0 && c.ctx.Err() == nil {
+	if in.closing.state == closeAgain && in.handles == 0 && c.ctx.Err() == nil {
 		return true // What was written through the handle closed meanwhile may be dirty.
 	}
 	// Opened again meanwhile: only the handle goes, and a later last close retires the file.
 	done := in.handles == 0 && c.ctx.Err() == nil
 	r := in.reportLocked(done)
-	if done && knew && !in.lost && !r.Valid.Has(attr.ValidSize) {
+	if done && knew && !in.closing.lost && !r.Valid.Has(attr.ValidSize) {
 		// Since the caller looked, a lock was recalled or an OST has restarted. The next round asks the OSTs: after a report without a size,
 		// every stat would have to, until the next write.
 		in.loseSizeLocked()
 		return true
 	}
-	in.retiring = false
-	if sized != nil && !in.lost && in.writer && !r.Valid.Has(attr.ValidSize) {
+	handle := in.closing.end()
+	if sized != nil && !in.closing.lost && in.writer.counted() && !r.Valid.Has(attr.ValidSize) {
 		r.Valid |= attr.ValidSize
 		r.Size, r.Blocks, r.BlocksAt = sized.Size, sized.Written, sized.BlocksAt
 		in.passOnLocked(&r, sized.Mtime)
 	} else if r.Valid.Has(attr.ValidSize) {
-		in.passOnLocked(&r, in.written.mtime)
+		in.passOnLocked(&r, in.times.onOSTs.mtime)
 	}
-	r.Handle, in.closing = in.closing, 0
-	r.Urgent = in.gone || in.unnamed || in.next != metacache.UnknownUse
+	r.Handle = handle
+	r.Urgent = in.gone || in.unnamed || in.closing.next != metacache.UnknownUse
 	r.Notify = in
 	if in.file != nil {
 		r.Cargo = in.file.Cargo()
 	}
 	if done {
-		in.writer, in.lost = false, false
+		in.writer.leave()
+		in.closing.lost = false
 	}
 	if done && in.file != nil {
 		in.file.SetMappable(false)
@@ -343,7 +339,7 @@ func (in *inode) lostLocked(err error) {
 	case in.handles > 0:
 		in.file.WriteFailed(err)
 	default:
-		in.lost = true
+		in.closing.lost = true
 		c.lost.Inc()
 		c.log.Error("data written before the last close could not be stored", "fid", in.fid, "err", err)
 	}
@@ -352,12 +348,12 @@ func (in *inode) lostLocked(err error) {
 // Reported ends the reference that a queued report holds: the MDT knows now what this mount knew.
 func (in *inode) Reported(error) {
 	in.mu.Lock()
-	if in.file != nil && in.handles == 0 && !in.retiring {
+	if in.file != nil && in.handles == 0 && !in.closing.retiring() {
 		if err := in.file.TakeError(); err != nil { // of the report's cargo
 			in.lostLocked(err)
 		}
 	}
-	taken := in.next == metacache.RemovedNext && in.handles == 0
+	taken := in.closing.next == metacache.RemovedNext && in.handles == 0
 	in.mu.Unlock()
 	// What is cached of its attributes is of before.
 	in.c.meta.Changed(in.fid)

@@ -55,15 +55,17 @@ func TestACloseWithNothingToWriteBackWakesNobody(t *testing.T) {
 		if err := in.attach(t.Context(), e); err != nil {
 			t.Fatal(err)
 		}
-		in.handles, in.writer, in.known = 1, true, true
+		in.handles = 1
+		in.writer.become(0)
+		in.size.learn(0)
 		if dirty {
 			if _, err := in.file.WriteAt(t.Context(), []byte("x"), 0, now(), false); err != nil {
 				t.Fatal(err)
 			}
 		}
 		c.release(in, 0)
-		if in.retiring != dirty || in.writer != dirty || c.retire.busy != i {
-			t.Errorf("dirty %v: retiring %v, writer %v, %d files at the workers", dirty, in.retiring, in.writer, c.retire.busy)
+		if in.closing.retiring() != dirty || in.writer.counted() != dirty || c.retire.busy != i {
+			t.Errorf("dirty %v: retiring %v, writer %v, %d files at the workers", dirty, in.closing.retiring(), in.writer.counted(), c.retire.busy)
 		}
 		if c.shared(in.fid.Ino()); dirty && !c.retired(in, nil, true, nil) {
 			t.Error("a file whose size became unknown just before its report was retired without a size")

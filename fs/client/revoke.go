@@ -176,7 +176,7 @@ func (c *Client) evicted(mdt *lmv.MDT) {
 	mdt.Evicted()
 	c.inodes.eachOf(mdt, func(in *inode) { // Times of writes that may never arrive.
 		in.mu.Lock()
-		in.hasMtime, in.hasAtime = false, false
+		in.times.forget()
 		in.mu.Unlock()
 	})
 	c.log.Warn("evicted by the MDT: what was open fails with EIO, open it again")

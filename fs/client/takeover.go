@@ -78,10 +78,12 @@ func (in *inode) export() takeover.File {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	f := takeover.File{
-		FID: in.fid, Handles: map[uint64]takeover.Handle{}, Writer: in.writer, Mappable: in.mappable, Paged: in.paged, Followed: in.followed.Load(),
-		Gone: in.gone, Unnamed: in.unnamed, Lost: in.lost, Ticket: in.ticket, SetattrGen: in.gen, Flocks: in.flocks.export(),
-		HasMtime: in.hasMtime, HasAtime: in.hasAtime, Mtime: in.mtime, Atime: in.atime, ReportedAtime: in.reportedAtime,
-		Failure: takeover.FailureOf(in.file.LastFailure().Err), Untaken: in.file.TakeError() != nil,
+		FID: in.fid, Handles: map[uint64]takeover.Handle{}, Writer: in.writer.counted(), Mappable: in.mappable, Paged: in.paged,
+		Followed: in.followed.Load(),
+		Gone:     in.gone, Unnamed: in.unnamed, Lost: in.closing.lost, Ticket: in.writer.ticket, SetattrGen: in.times.gen, Flocks: in.flocks.export(),
+		HasMtime: in.times.mtime.moved, HasAtime: in.times.atime.moved, Mtime: in.times.mtime.Time, Atime: in.times.atime.Time,
+		ReportedAtime: in.times.reportedAtime,
+		Failure:       takeover.FailureOf(in.file.LastFailure().Err), Untaken: in.file.TakeError() != nil,
 	}
 	f.Job, f.UID, f.GID = in.file.Job()
 	return f
@@ -173,9 +175,15 @@ func (t Takeover) inheritFile(f *takeover.File) map[uint64]*Handle {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.handles, in.flocks = len(handles), inheritFlockOwners(f.Flocks)
-	in.writer, in.ticket, in.gen, in.mappable, in.paged = f.Writer, f.Ticket, f.SetattrGen, f.Mappable, f.Paged
-	in.gone, in.unnamed, in.lost = f.Gone, f.Unnamed, f.Lost
-	in.hasMtime, in.mtime, in.hasAtime, in.atime, in.reportedAtime = f.HasMtime, f.Mtime, f.HasAtime, f.Atime, f.ReportedAtime
+	in.mappable, in.paged = f.Mappable, f.Paged
+	in.gone, in.unnamed = f.Gone, f.Unnamed
+	in.closing.lost = f.Lost
+	if f.Writer { // The predecessor may have stepped down, even after it has described the file.
+		in.writer = writerRole{state: writerIdle, ticket: f.Ticket}
+	}
+	in.times = fileTimes{
+		gen: f.SetattrGen, mtime: localTime{f.Mtime, f.HasMtime}, atime: localTime{f.Atime, f.HasAtime}, reportedAtime: f.ReportedAtime,
+	}
 	return handles
 }
 

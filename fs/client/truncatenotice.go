@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/handover"
 )
@@ -45,7 +46,8 @@ func (c *Client) pauser() WritePauser {
 // announceTruncate waits for a truncate's turn, and until the file's other writers have paused. done lets them go on.
 // A failure is no reason not to truncate. e is the MDT's reply that has made this mount a writer.
 func (c *Client) announceTruncate(ctx context.Context, in *inode, e *mdc.Entry) (done func()) {
-	if in.knows() || c.opts.MayAnnounce == nil || !c.opts.MayAnnounce() || !in.file.Reachable() {
+	alone := in.knows() && e.OtherWriters <= wire.WritersNone // An idle writer's next write(2) may have begun.
+	if alone || c.opts.MayAnnounce == nil || !c.opts.MayAnnounce() || !in.file.Reachable() {
 		return func() {}
 	}
 	c.mdts.Unpin(e) // Another writer may hold its inode's lock for a chmod, which waits for the lock that came with e.

@@ -118,6 +118,9 @@ func (f *FS) reopen(ctx context.Context, r *ledger.Handle, sizing *client.Sizing
 	if err != nil {
 		return err
 	}
+	if flags&syscall.O_ACCMODE == syscall.O_RDWR && !r.Paged && !h.SoleWriter() {
+		h.Join()
+	}
 	if r.Paged {
 		h.UsePages(ctx, flags)
 	} else {

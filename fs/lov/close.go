@@ -38,3 +38,6 @@ func (f *File) WriteBack(ctx context.Context) error {
 	}
 	return f.awaitRecall(ctx, extent.Extent{})
 }
+
+// StartWriteBack begins to send the dirty data of the file's stripes. It does not wait.
+func (f *File) StartWriteBack() { f.view.Load().startStripes() }

@@ -80,3 +80,12 @@ func (l *EndLock) Unlock() {
 	v.f.done(v)
 	v.f.tail.disown()
 }
+
+// EndIsLocked reports whether an append is under way, or an EndLock exists.
+func (f *File) EndIsLocked() bool {
+	if !f.tail.sem.TryAcquire(1) {
+		return true
+	}
+	f.tail.leave()
+	return false
+}

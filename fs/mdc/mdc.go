@@ -56,6 +56,8 @@ type Entry struct {
 	Squashed     bool
 	// SingleUse, of an open, says that Handle must not serve later opens.
 	SingleUse bool
+	// OtherWriters is what the other clients may do to a regular file.
+	OtherWriters wire.Writers
 	// Created says that this request made the file.
 	Created bool
 	// Parent holds the folder's attributes after the change if HasParent.
@@ -312,6 +314,7 @@ func (e *Entry) take(op wire.Op, p *wirepb.EntryReply) error {
 	e.Symlink = append(e.Symlink[:0], p.Symlink...)
 	e.Handle, e.Created, e.SingleUse = p.Handle, p.Created, p.SingleUse
 	e.Capabilities, e.Ticket, e.Squashed = append(e.Capabilities[:0], p.Capabilities...), p.Ticket, p.Squashed
+	e.OtherWriters = wire.WritersOf(p.OtherWriters)
 	e.HasParent, e.HasData = p.Parent != nil, p.Data != nil
 	if err := e.Data.take(p.Data); err != nil {
 		return err

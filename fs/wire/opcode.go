@@ -107,6 +107,8 @@ const (
 	OpReissue
 	// OpSnapshotDiff lists what has changed between two snapshots (SnapshotDiffRequest, SnapshotDiffReply). It takes no lock.
 	OpSnapshotDiff
+	// OpResume makes a writer that has stepped down active again (WriterRequest, Empty). It waits for other clients' UPDATE locks.
+	OpResume
 )
 
 // Operations of an OST.
@@ -159,6 +161,8 @@ const (
 	OpRecall
 	// OpTruncateNotice tells a writer of another client's truncate (TruncateNotice, TruncateNoticeReply). The client replies without waiting.
 	OpTruncateNotice
+	// OpStepDown asks a writer to change a file no more before a RESUME (WriterRequest, StepDownReply). The client replies without waiting.
+	OpStepDown
 )
 
 var opNames = map[Op]string{
@@ -184,6 +188,7 @@ var opNames = map[Op]string{
 	OpTrash: "trash", OpReclaim: "reclaim", OpDelegate: "delegate", OpBatch: "batch", OpRecall: "writeback_recall",
 	OpProve: "prove", OpAnnounceTruncate: "announce_truncate", OpTruncateNotice: "truncate_notice", OpReissue: "reissue",
 	OpSnapshot: "snapshot", OpSnapshotDiff: "snapshot_diff", OpReserve: "reserve",
+	OpResume: "resume", OpStepDown: "step_down",
 }
 
 // Known reports whether the operation is one of this version.
@@ -201,7 +206,7 @@ func (o Op) String() string {
 func (o Op) Modifies() bool {
 	switch o {
 	case OpCreate, OpLink, OpUnlink, OpRename, OpSetattr, OpSetxattr, OpRemovexattr, OpOpen, OpClose, OpReportSizes,
-		OpSeq, OpSetLayout, OpLayoutIntent, OpLayoutEdit, OpSwapLayouts, OpBatch:
+		OpSeq, OpSetLayout, OpLayoutIntent, OpLayoutEdit, OpSwapLayouts, OpBatch, OpResume:
 		return true
 	}
 	return false

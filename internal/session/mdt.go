@@ -23,7 +23,7 @@ import (
 
 // mdtFeatures are those that a session states to the MDT.
 const mdtFeatures = wire.FeatureData | wire.FeatureAwaitOST | wire.FeatureCloseFlushes | wire.FeatureDamaged | wire.FeatureSharing |
-	wire.FeatureMirror | wire.FeatureTruncateNotice | wire.FeatureWideDefault | wire.FeatureErasure
+	wire.FeatureMirror | wire.FeatureTruncateNotice | wire.FeatureWideDefault | wire.FeatureErasure | wire.FeatureStepDown
 
 // mdtLink is the connection to the MDT. It passes the MDT's callbacks, evictions and recoveries on to the client and the write-back cache.
 type mdtLink struct {
@@ -208,6 +208,9 @@ func (l *mdtLink) callback(e *env.Env, call *rpc.Call) error {
 	}
 	if c := l.client.Load(); c != nil && call.Header.Op == wire.OpTruncateNotice {
 		return c.ServeTruncateNotice(call)
+	}
+	if c := l.client.Load(); c != nil && call.Header.Op == wire.OpStepDown {
+		return c.ServeStepDown(call)
 	}
 	return l.locks.Callback(e, call)
 }

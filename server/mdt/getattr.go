@@ -74,10 +74,16 @@ func (q *request) getattr() error {
 	if err != nil {
 		return err
 	}
+	if m.AskWriters {
+		q.askWriters(f)
+	}
 	if err := q.read(f, &q.child, q.grants.wants(m.Want, false)); err != nil {
 		return err
 	}
 	r := q.entryReply(&q.child)
+	if m.ListWriters {
+		r.Writers, r.WriterCount = q.h.opens.listWriters(f, q.xs)
+	}
 	r.Locks = q.grants.list()
 	q.c.Reply = r
 	return nil

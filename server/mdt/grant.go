@@ -115,7 +115,7 @@ func (g *grants) cancels(handles []uint64) error {
 }
 
 // mayUpdate reports whether the client may cache what UPDATE covers of n as it was just read. Of a file: while its size is
-// the record's, or only this client can change it. Of a folder: when it changed it last itself, or when nobody has for a
+// the record's, or no other client can change it. Of a folder: when it changed it last itself, or when nobody has for a
 // while.
 func (g *grants) mayUpdate(n *record.Inode) bool {
 	switch {
@@ -124,8 +124,11 @@ func (g *grants) mayUpdate(n *record.Inode) bool {
 		limit := time.Duration(g.h.ctimeAge.Load())
 		return limit == 0 || n.Content.Client == g.client || age >= limit
 	case n.IsFile() && !n.SizeValid:
-		mine, others := g.h.opens.writers(n.FID, g.xs)
-		return mine && !others
+		if mine, others := g.h.opens.writers(n.FID, g.xs); mine && !others {
+			return true
+		}
+		// The comparison of a file's copies may leave it with another size.
+		return g.xs.knowsStepDown() && !g.othersMayResize(n.FID) && !g.h.periods.NeedsVerification(n.FID)
 	}
 	return true
 }
@@ -152,12 +155,19 @@ func (q *request) read(f fid.FID, n *record.Inode, want ldlm.Bits) error {
 
 // withoutWriters leaves UPDATE out where it could not stay because others write the file.
 func (g *grants) withoutWriters(f fid.FID, want ldlm.Bits) ldlm.Bits {
-	if want&ldlm.Update != 0 {
-		if _, others := g.h.opens.writers(f, g.xs); others {
-			want &^= ldlm.Update
-		}
+	if want&ldlm.Update != 0 && g.othersMayResize(f) {
+		want &^= ldlm.Update
 	}
 	return want
+}
+
+// othersMayResize reports whether the client has to expect that another one changes a file's size.
+func (g *grants) othersMayResize(f fid.FID) bool {
+	if g.xs.knowsStepDown() {
+		return g.h.opens.otherWriters(f, g.xs) == wire.WritersActive
+	}
+	_, others := g.h.opens.writers(f, g.xs)
+	return others
 }
 
 // list is what the reply says of the locks granted by read or lockOne, and by grantData.

@@ -350,6 +350,10 @@ func (h *Handler) registerStats() {
 func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.RootSeq, r.RootOid = uint64(rootFID.Seq), rootFID.OID
 	r.Features |= uint64(wire.FeatureSharing | wire.FeatureMirror | wire.FeatureWriteBack | wire.FeatureTruncateNotice | wire.FeatureErasure)
+	r.Features |= uint64(wire.FeatureStepDown)
+	if xs, ok := x.State.(*export); ok && !xs.knowsStepDown() {
+		h.activateAll(xs)
+	}
 	if _, ok := h.o.Objects.(spaceReporter); ok {
 		r.Features |= uint64(wire.FeatureOSTSpace)
 	}
@@ -404,6 +408,8 @@ func (q *request) serve() error {
 		return q.guard.reissue(q.c)
 	case wire.OpAnnounceTruncate:
 		return announceTruncate(q)
+	case wire.OpResume:
+		return q.resume()
 	case wire.OpSnapshotDiff:
 		return snapshotDiff(q)
 	case wire.OpDelegate:

@@ -50,6 +50,9 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 			return err
 		}
 	}
+	if flags&posix.OAccMode != posix.OWronly && flags&posix.OTrunc == 0 {
+		q.askWriters(f)
+	}
 	n := &q.child
 	if err := q.lockOpen(f, flags); err != nil {
 		return err
@@ -104,7 +107,7 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 }
 
 // lockOpen locks an inode for an open, reads it and checks that it may be opened. To open it for reading shares OPEN with other
-// opens; so does one more open by who writes it already. To become a writer takes UPDATE from all others: from then on
+// opens; so does one more open by an active writer. To become a writer takes UPDATE from all others: from then on
 // they do not know the size.
 func (q *request) lockOpen(f fid.FID, flags uint32) error {
 	mode, bits := ldlm.CW, ldlm.Open
@@ -119,7 +122,7 @@ func (q *request) lockOpen(f fid.FID, flags uint32) error {
 		mode = ldlm.EX
 	}
 	for deadline := (time.Time{}); ; {
-		if flags&posix.OTrunc != 0 || posix.Writes(flags) && !q.h.opens.isWriter(f, q.xs) {
+		if flags&posix.OTrunc != 0 || posix.Writes(flags) && !q.h.opens.staysActive(f, q.xs) {
 			mode, bits = ldlm.EX, bits|mdop.WriterBits
 		}
 		if err := q.lockOne(f, mode, bits); err != nil {
@@ -158,7 +161,7 @@ func (q *request) lockOpen(f fid.FID, flags uint32) error {
 		if flags&posix.OTrunc != 0 {
 			more = contentTakes(&q.child) &^ bits
 		}
-		if more == 0 && (mode == ldlm.EX || !posix.Writes(flags) || q.h.opens.isWriter(f, q.xs) || !q.child.IsFile()) {
+		if more == 0 && (mode == ldlm.EX || !posix.Writes(flags) || q.h.opens.staysActive(f, q.xs) || !q.child.IsFile()) {
 			return nil
 		}
 		bits |= more

@@ -3,8 +3,10 @@ package mdt
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
@@ -16,6 +18,9 @@ type writer struct {
 	// overtaken by an open or a truncate of the same client does not end its part.
 	handles int
 	gen     uint32
+	// state is what it may do, and activation numbers the request that made it active last: see stepdown.go.
+	state      wire.Writers
+	activation uint64
 }
 
 // openFile is an inode that somebody has open or writes.
@@ -44,6 +49,8 @@ type openFile struct {
 	recalling bool
 	// truncate is the announced truncate that is under way.
 	truncate truncateTurn
+	// inquiry is the state of asking its writers to step down.
+	inquiry inquiry
 }
 
 const openShards = 64
@@ -59,6 +66,8 @@ type openShard struct {
 // mode CW to open it, EX to unlink or close it, and to become a writer or cease to be one, but for an evicted one.
 type openTable struct {
 	shards [openShards]openShard
+	// activations counts the times that any writer was made active.
+	activations atomic.Uint64
 }
 
 func newOpenTable() *openTable {
@@ -95,6 +104,7 @@ func (s *openShard) with(f fid.FID, fn func(*openFile)) {
 		delete(s.files, f)
 		v.tainted, v.swapped = false, record.Stamp{}
 		v.truncate = truncateTurn{}
+		v.inquiry = inquiry{}
 		if len(s.free) < 1024 {
 			s.free = append(s.free, v)
 		}
@@ -167,6 +177,7 @@ func (t *openTable) addWriter(f fid.FID, x *export, handles int, gen uint32) {
 			v.writers = append(v.writers, writer{x: x})
 			w = &v.writers[len(v.writers)-1]
 		}
+		t.activateLocked(w)
 		w.handles += handles
 		w.gen = max(w.gen, gen)
 		v.cut = v.cut || gen != 0

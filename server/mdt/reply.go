@@ -50,6 +50,7 @@ func (q *request) entryReply(n *record.Inode) *wirepb.EntryReply {
 	switch n.Type() {
 	case attr.TypeFile:
 		r.Layout = layoutFor(q.x, n.Layout)
+		r.OtherWriters = uint32(q.otherWriters(n))
 		if n.OnMDT() > 0 {
 			r.Data = q.putData(&q.rep.data, n)
 		}

@@ -3,6 +3,7 @@ package metacache
 import (
 	"bytes"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -116,4 +117,29 @@ func (c *Cache) SwapReserved(f fid.FID, reserved bool) (was bool) {
 	was = n.reserved
 	n.reserved = reserved && n.held&ldlm.Update != 0
 	return was
+}
+
+// Now is the present point among this client's changes, for KeepSize.
+func (c *Cache) Now() uint64 { return c.changes.now() }
+
+// KeepSize caches the size and times that the OSTs have put into a, if the MDT's UPDATE lock has been held since before the point asked.
+// The MDT grants it without a size while a file's writers are idle or lost. a.SizeValid then says that they are cached.
+// Precondition: this client is no writer of the file.
+func (c *Cache) KeepSize(asked uint64, a *attr.Attr) {
+	n := c.inodes.find(a.FID)
+	if n == nil {
+		return
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if a.Under != n.epoch || !n.hasLocked(attrBits) || n.attr.SizeValid || c.changes.since(a.FID.Ino(), asked) {
+		return
+	}
+	if n.attr.SetattrGen != a.SetattrGen || n.attr.Ctime.Compare(a.Ctime) > 0 { // This client has changed the file since a was fetched.
+		return
+	}
+	a.SizeValid = true
+	n.attr.SizeValid = true
+	n.attr.Size, n.attr.Blocks = a.Size, a.Blocks
+	n.attr.Mtime, n.attr.Ctime = a.Mtime, a.Ctime
 }

@@ -164,7 +164,7 @@ func (x MirrorRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MirrorRequest_Verb.Descriptor instead.
 func (MirrorRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{127, 0}
+	return file_wire_proto_rawDescGZIP(), []int{128, 0}
 }
 
 type HealRequest_Verb int32
@@ -277,7 +277,7 @@ func (x HealRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HealRequest_Verb.Descriptor instead.
 func (HealRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{149, 0}
+	return file_wire_proto_rawDescGZIP(), []int{150, 0}
 }
 
 type HistoryRequest_Verb int32
@@ -345,7 +345,7 @@ func (x HistoryRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HistoryRequest_Verb.Descriptor instead.
 func (HistoryRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{151, 0}
+	return file_wire_proto_rawDescGZIP(), []int{152, 0}
 }
 
 type SnapshotRequest_Verb int32
@@ -397,7 +397,7 @@ func (x SnapshotRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotRequest_Verb.Descriptor instead.
 func (SnapshotRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{153, 0}
+	return file_wire_proto_rawDescGZIP(), []int{154, 0}
 }
 
 type SnapshotRequest_Cut_Part int32
@@ -447,7 +447,7 @@ func (x SnapshotRequest_Cut_Part) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotRequest_Cut_Part.Descriptor instead.
 func (SnapshotRequest_Cut_Part) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{153, 0, 0}
+	return file_wire_proto_rawDescGZIP(), []int{154, 0, 0}
 }
 
 type Empty struct {
@@ -7680,7 +7680,12 @@ type EntryReply struct {
 	// upgraded says that the lock which the request names in upgrade has mode PW now.
 	Upgraded bool `protobuf:"varint,26,opt,name=upgraded,proto3" json:"upgraded,omitempty"`
 	// single_use says that the handle must not serve later opens: the file can leave the client's fileset without a recall of its locks.
-	SingleUse     bool `protobuf:"varint,27,opt,name=single_use,json=singleUse,proto3" json:"single_use,omitempty"`
+	SingleUse bool `protobuf:"varint,27,opt,name=single_use,json=singleUse,proto3" json:"single_use,omitempty"`
+	// other_writers is a wire.Writers: what the other clients may do to the file. Only a client with FeatureStepDown gets it.
+	OtherWriters uint32 `protobuf:"varint,28,opt,name=other_writers,json=otherWriters,proto3" json:"other_writers,omitempty"`
+	// writers are some of the other clients that have the file open for writing, and writer_count is the number of all. A GETATTR asks for them.
+	Writers       []*Writer `protobuf:"bytes,29,rep,name=writers,proto3" json:"writers,omitempty"`
+	WriterCount   uint32    `protobuf:"varint,30,opt,name=writer_count,json=writerCount,proto3" json:"writer_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7820,6 +7825,82 @@ func (x *EntryReply) GetSingleUse() bool {
 	return false
 }
 
+func (x *EntryReply) GetOtherWriters() uint32 {
+	if x != nil {
+		return x.OtherWriters
+	}
+	return 0
+}
+
+func (x *EntryReply) GetWriters() []*Writer {
+	if x != nil {
+		return x.Writers
+	}
+	return nil
+}
+
+func (x *EntryReply) GetWriterCount() uint32 {
+	if x != nil {
+		return x.WriterCount
+	}
+	return 0
+}
+
+// Writer is a client that writes a file.
+type Writer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// client names it for people.
+	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	// state is a wire.Writers.
+	State         uint32 `protobuf:"varint,2,opt,name=state,proto3" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Writer) Reset() {
+	*x = Writer{}
+	mi := &file_wire_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Writer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Writer) ProtoMessage() {}
+
+func (x *Writer) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Writer.ProtoReflect.Descriptor instead.
+func (*Writer) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *Writer) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *Writer) GetState() uint32 {
+	if x != nil {
+		return x.State
+	}
+	return 0
+}
+
 type GetattrRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Caller *Caller                `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
@@ -7828,14 +7909,17 @@ type GetattrRequest struct {
 	// want is the lock that the sender would like on the inode of the answer; the reply says what was granted.
 	Want *LockWant `protobuf:"bytes,41,opt,name=want,proto3" json:"want,omitempty"`
 	// root asks for the highest folder that the sender may see, in place of the inode named.
-	Root          bool `protobuf:"varint,17,opt,name=root,proto3" json:"root,omitempty"`
+	Root bool `protobuf:"varint,17,opt,name=root,proto3" json:"root,omitempty"`
+	// ask_writers has the file's other writers asked to step down first. list_writers asks for their names.
+	AskWriters    bool `protobuf:"varint,18,opt,name=ask_writers,json=askWriters,proto3" json:"ask_writers,omitempty"`
+	ListWriters   bool `protobuf:"varint,19,opt,name=list_writers,json=listWriters,proto3" json:"list_writers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetattrRequest) Reset() {
 	*x = GetattrRequest{}
-	mi := &file_wire_proto_msgTypes[81]
+	mi := &file_wire_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7847,7 +7931,7 @@ func (x *GetattrRequest) String() string {
 func (*GetattrRequest) ProtoMessage() {}
 
 func (x *GetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[81]
+	mi := &file_wire_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7860,7 +7944,7 @@ func (x *GetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetattrRequest.ProtoReflect.Descriptor instead.
 func (*GetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{81}
+	return file_wire_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *GetattrRequest) GetCaller() *Caller {
@@ -7898,6 +7982,20 @@ func (x *GetattrRequest) GetRoot() bool {
 	return false
 }
 
+func (x *GetattrRequest) GetAskWriters() bool {
+	if x != nil {
+		return x.AskWriters
+	}
+	return false
+}
+
+func (x *GetattrRequest) GetListWriters() bool {
+	if x != nil {
+		return x.ListWriters
+	}
+	return false
+}
+
 type OpenRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Caller *Caller                `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
@@ -7919,7 +8017,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_wire_proto_msgTypes[82]
+	mi := &file_wire_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7931,7 +8029,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[82]
+	mi := &file_wire_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7944,7 +8042,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{82}
+	return file_wire_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *OpenRequest) GetCaller() *Caller {
@@ -8017,7 +8115,7 @@ type OpenAheadRequest struct {
 
 func (x *OpenAheadRequest) Reset() {
 	*x = OpenAheadRequest{}
-	mi := &file_wire_proto_msgTypes[83]
+	mi := &file_wire_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8029,7 +8127,7 @@ func (x *OpenAheadRequest) String() string {
 func (*OpenAheadRequest) ProtoMessage() {}
 
 func (x *OpenAheadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[83]
+	mi := &file_wire_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8042,7 +8140,7 @@ func (x *OpenAheadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenAheadRequest.ProtoReflect.Descriptor instead.
 func (*OpenAheadRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{83}
+	return file_wire_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *OpenAheadRequest) GetCaller() *Caller {
@@ -8081,7 +8179,7 @@ type AheadFile struct {
 
 func (x *AheadFile) Reset() {
 	*x = AheadFile{}
-	mi := &file_wire_proto_msgTypes[84]
+	mi := &file_wire_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8093,7 +8191,7 @@ func (x *AheadFile) String() string {
 func (*AheadFile) ProtoMessage() {}
 
 func (x *AheadFile) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[84]
+	mi := &file_wire_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8106,7 +8204,7 @@ func (x *AheadFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AheadFile.ProtoReflect.Descriptor instead.
 func (*AheadFile) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{84}
+	return file_wire_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *AheadFile) GetSeq() uint64 {
@@ -8156,7 +8254,7 @@ type OpenAheadReply struct {
 
 func (x *OpenAheadReply) Reset() {
 	*x = OpenAheadReply{}
-	mi := &file_wire_proto_msgTypes[85]
+	mi := &file_wire_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8168,7 +8266,7 @@ func (x *OpenAheadReply) String() string {
 func (*OpenAheadReply) ProtoMessage() {}
 
 func (x *OpenAheadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[85]
+	mi := &file_wire_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8181,7 +8279,7 @@ func (x *OpenAheadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenAheadReply.ProtoReflect.Descriptor instead.
 func (*OpenAheadReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{85}
+	return file_wire_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *OpenAheadReply) GetEntries() [][]byte {
@@ -8228,7 +8326,7 @@ type CreateRequest struct {
 
 func (x *CreateRequest) Reset() {
 	*x = CreateRequest{}
-	mi := &file_wire_proto_msgTypes[86]
+	mi := &file_wire_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8240,7 +8338,7 @@ func (x *CreateRequest) String() string {
 func (*CreateRequest) ProtoMessage() {}
 
 func (x *CreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[86]
+	mi := &file_wire_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8253,7 +8351,7 @@ func (x *CreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequest.ProtoReflect.Descriptor instead.
 func (*CreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{86}
+	return file_wire_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *CreateRequest) GetCaller() *Caller {
@@ -8384,7 +8482,7 @@ type LinkRequest struct {
 
 func (x *LinkRequest) Reset() {
 	*x = LinkRequest{}
-	mi := &file_wire_proto_msgTypes[87]
+	mi := &file_wire_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8396,7 +8494,7 @@ func (x *LinkRequest) String() string {
 func (*LinkRequest) ProtoMessage() {}
 
 func (x *LinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[87]
+	mi := &file_wire_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8409,7 +8507,7 @@ func (x *LinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRequest.ProtoReflect.Descriptor instead.
 func (*LinkRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{87}
+	return file_wire_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *LinkRequest) GetCaller() *Caller {
@@ -8481,7 +8579,7 @@ type UnlinkRequest struct {
 
 func (x *UnlinkRequest) Reset() {
 	*x = UnlinkRequest{}
-	mi := &file_wire_proto_msgTypes[88]
+	mi := &file_wire_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8493,7 +8591,7 @@ func (x *UnlinkRequest) String() string {
 func (*UnlinkRequest) ProtoMessage() {}
 
 func (x *UnlinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[88]
+	mi := &file_wire_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8506,7 +8604,7 @@ func (x *UnlinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlinkRequest.ProtoReflect.Descriptor instead.
 func (*UnlinkRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{88}
+	return file_wire_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *UnlinkRequest) GetCaller() *Caller {
@@ -8587,7 +8685,7 @@ type Remover struct {
 
 func (x *Remover) Reset() {
 	*x = Remover{}
-	mi := &file_wire_proto_msgTypes[89]
+	mi := &file_wire_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8599,7 +8697,7 @@ func (x *Remover) String() string {
 func (*Remover) ProtoMessage() {}
 
 func (x *Remover) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[89]
+	mi := &file_wire_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8612,7 +8710,7 @@ func (x *Remover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remover.ProtoReflect.Descriptor instead.
 func (*Remover) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{89}
+	return file_wire_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Remover) GetRemoval() uint64 {
@@ -8658,7 +8756,7 @@ type UnlinkReply struct {
 
 func (x *UnlinkReply) Reset() {
 	*x = UnlinkReply{}
-	mi := &file_wire_proto_msgTypes[90]
+	mi := &file_wire_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8670,7 +8768,7 @@ func (x *UnlinkReply) String() string {
 func (*UnlinkReply) ProtoMessage() {}
 
 func (x *UnlinkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[90]
+	mi := &file_wire_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8683,7 +8781,7 @@ func (x *UnlinkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlinkReply.ProtoReflect.Descriptor instead.
 func (*UnlinkReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{90}
+	return file_wire_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *UnlinkReply) GetAttr() *Attr {
@@ -8739,7 +8837,7 @@ type RenameRequest struct {
 
 func (x *RenameRequest) Reset() {
 	*x = RenameRequest{}
-	mi := &file_wire_proto_msgTypes[91]
+	mi := &file_wire_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8751,7 +8849,7 @@ func (x *RenameRequest) String() string {
 func (*RenameRequest) ProtoMessage() {}
 
 func (x *RenameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[91]
+	mi := &file_wire_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8764,7 +8862,7 @@ func (x *RenameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameRequest.ProtoReflect.Descriptor instead.
 func (*RenameRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{91}
+	return file_wire_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RenameRequest) GetCaller() *Caller {
@@ -8875,7 +8973,7 @@ type RenameReply struct {
 
 func (x *RenameReply) Reset() {
 	*x = RenameReply{}
-	mi := &file_wire_proto_msgTypes[92]
+	mi := &file_wire_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8887,7 +8985,7 @@ func (x *RenameReply) String() string {
 func (*RenameReply) ProtoMessage() {}
 
 func (x *RenameReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[92]
+	mi := &file_wire_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8900,7 +8998,7 @@ func (x *RenameReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameReply.ProtoReflect.Descriptor instead.
 func (*RenameReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{92}
+	return file_wire_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *RenameReply) GetMoved() *Attr {
@@ -8963,7 +9061,7 @@ type SetattrRequest struct {
 
 func (x *SetattrRequest) Reset() {
 	*x = SetattrRequest{}
-	mi := &file_wire_proto_msgTypes[93]
+	mi := &file_wire_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8975,7 +9073,7 @@ func (x *SetattrRequest) String() string {
 func (*SetattrRequest) ProtoMessage() {}
 
 func (x *SetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[93]
+	mi := &file_wire_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8988,7 +9086,7 @@ func (x *SetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetattrRequest.ProtoReflect.Descriptor instead.
 func (*SetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{93}
+	return file_wire_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SetattrRequest) GetCaller() *Caller {
@@ -9071,7 +9169,7 @@ type ReaddirRequest struct {
 
 func (x *ReaddirRequest) Reset() {
 	*x = ReaddirRequest{}
-	mi := &file_wire_proto_msgTypes[94]
+	mi := &file_wire_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9083,7 +9181,7 @@ func (x *ReaddirRequest) String() string {
 func (*ReaddirRequest) ProtoMessage() {}
 
 func (x *ReaddirRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[94]
+	mi := &file_wire_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9096,7 +9194,7 @@ func (x *ReaddirRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaddirRequest.ProtoReflect.Descriptor instead.
 func (*ReaddirRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{94}
+	return file_wire_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ReaddirRequest) GetCaller() *Caller {
@@ -9175,7 +9273,7 @@ type ReaddirReply struct {
 
 func (x *ReaddirReply) Reset() {
 	*x = ReaddirReply{}
-	mi := &file_wire_proto_msgTypes[95]
+	mi := &file_wire_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9187,7 +9285,7 @@ func (x *ReaddirReply) String() string {
 func (*ReaddirReply) ProtoMessage() {}
 
 func (x *ReaddirReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[95]
+	mi := &file_wire_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9200,7 +9298,7 @@ func (x *ReaddirReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaddirReply.ProtoReflect.Descriptor instead.
 func (*ReaddirReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{95}
+	return file_wire_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ReaddirReply) GetCount() uint32 {
@@ -9242,7 +9340,7 @@ type Dirent struct {
 
 func (x *Dirent) Reset() {
 	*x = Dirent{}
-	mi := &file_wire_proto_msgTypes[96]
+	mi := &file_wire_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9254,7 +9352,7 @@ func (x *Dirent) String() string {
 func (*Dirent) ProtoMessage() {}
 
 func (x *Dirent) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[96]
+	mi := &file_wire_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9267,7 +9365,7 @@ func (x *Dirent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dirent.ProtoReflect.Descriptor instead.
 func (*Dirent) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{96}
+	return file_wire_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Dirent) GetCookie() uint64 {
@@ -9345,7 +9443,7 @@ type XattrRequest struct {
 
 func (x *XattrRequest) Reset() {
 	*x = XattrRequest{}
-	mi := &file_wire_proto_msgTypes[97]
+	mi := &file_wire_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9357,7 +9455,7 @@ func (x *XattrRequest) String() string {
 func (*XattrRequest) ProtoMessage() {}
 
 func (x *XattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[97]
+	mi := &file_wire_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9370,7 +9468,7 @@ func (x *XattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XattrRequest.ProtoReflect.Descriptor instead.
 func (*XattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{97}
+	return file_wire_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *XattrRequest) GetCaller() *Caller {
@@ -9444,7 +9542,7 @@ type XattrReply struct {
 
 func (x *XattrReply) Reset() {
 	*x = XattrReply{}
-	mi := &file_wire_proto_msgTypes[98]
+	mi := &file_wire_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9456,7 +9554,7 @@ func (x *XattrReply) String() string {
 func (*XattrReply) ProtoMessage() {}
 
 func (x *XattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[98]
+	mi := &file_wire_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9469,7 +9567,7 @@ func (x *XattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XattrReply.ProtoReflect.Descriptor instead.
 func (*XattrReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{98}
+	return file_wire_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *XattrReply) GetValue() []byte {
@@ -9515,7 +9613,7 @@ type ReadDataRequest struct {
 
 func (x *ReadDataRequest) Reset() {
 	*x = ReadDataRequest{}
-	mi := &file_wire_proto_msgTypes[99]
+	mi := &file_wire_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9527,7 +9625,7 @@ func (x *ReadDataRequest) String() string {
 func (*ReadDataRequest) ProtoMessage() {}
 
 func (x *ReadDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[99]
+	mi := &file_wire_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9540,7 +9638,7 @@ func (x *ReadDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDataRequest.ProtoReflect.Descriptor instead.
 func (*ReadDataRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{99}
+	return file_wire_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ReadDataRequest) GetCaller() *Caller {
@@ -9588,7 +9686,7 @@ type ReadDataReply struct {
 
 func (x *ReadDataReply) Reset() {
 	*x = ReadDataReply{}
-	mi := &file_wire_proto_msgTypes[100]
+	mi := &file_wire_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9600,7 +9698,7 @@ func (x *ReadDataReply) String() string {
 func (*ReadDataReply) ProtoMessage() {}
 
 func (x *ReadDataReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[100]
+	mi := &file_wire_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9613,7 +9711,7 @@ func (x *ReadDataReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDataReply.ProtoReflect.Descriptor instead.
 func (*ReadDataReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{100}
+	return file_wire_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ReadDataReply) GetData() *Data {
@@ -9638,7 +9736,7 @@ type DataExtent struct {
 
 func (x *DataExtent) Reset() {
 	*x = DataExtent{}
-	mi := &file_wire_proto_msgTypes[101]
+	mi := &file_wire_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9650,7 +9748,7 @@ func (x *DataExtent) String() string {
 func (*DataExtent) ProtoMessage() {}
 
 func (x *DataExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[101]
+	mi := &file_wire_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9663,7 +9761,7 @@ func (x *DataExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataExtent.ProtoReflect.Descriptor instead.
 func (*DataExtent) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{101}
+	return file_wire_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *DataExtent) GetOffset() uint64 {
@@ -9734,7 +9832,7 @@ type SizeReport struct {
 
 func (x *SizeReport) Reset() {
 	*x = SizeReport{}
-	mi := &file_wire_proto_msgTypes[102]
+	mi := &file_wire_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9746,7 +9844,7 @@ func (x *SizeReport) String() string {
 func (*SizeReport) ProtoMessage() {}
 
 func (x *SizeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[102]
+	mi := &file_wire_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9759,7 +9857,7 @@ func (x *SizeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SizeReport.ProtoReflect.Descriptor instead.
 func (*SizeReport) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{102}
+	return file_wire_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *SizeReport) GetSeq() uint64 {
@@ -9916,7 +10014,7 @@ type CloseRequest struct {
 
 func (x *CloseRequest) Reset() {
 	*x = CloseRequest{}
-	mi := &file_wire_proto_msgTypes[103]
+	mi := &file_wire_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9928,7 +10026,7 @@ func (x *CloseRequest) String() string {
 func (*CloseRequest) ProtoMessage() {}
 
 func (x *CloseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[103]
+	mi := &file_wire_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9941,7 +10039,7 @@ func (x *CloseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRequest.ProtoReflect.Descriptor instead.
 func (*CloseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{103}
+	return file_wire_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *CloseRequest) GetSeq() uint64 {
@@ -9989,7 +10087,7 @@ type ReportSizesRequest struct {
 
 func (x *ReportSizesRequest) Reset() {
 	*x = ReportSizesRequest{}
-	mi := &file_wire_proto_msgTypes[104]
+	mi := &file_wire_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10001,7 +10099,7 @@ func (x *ReportSizesRequest) String() string {
 func (*ReportSizesRequest) ProtoMessage() {}
 
 func (x *ReportSizesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[104]
+	mi := &file_wire_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10014,7 +10112,7 @@ func (x *ReportSizesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportSizesRequest.ProtoReflect.Descriptor instead.
 func (*ReportSizesRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{104}
+	return file_wire_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ReportSizesRequest) GetReports() []*SizeReport {
@@ -10037,7 +10135,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_wire_proto_msgTypes[105]
+	mi := &file_wire_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10049,7 +10147,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[105]
+	mi := &file_wire_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10062,7 +10160,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{105}
+	return file_wire_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ReportReply) GetData() []*Data {
@@ -10089,7 +10187,7 @@ type ReopenRequest struct {
 
 func (x *ReopenRequest) Reset() {
 	*x = ReopenRequest{}
-	mi := &file_wire_proto_msgTypes[106]
+	mi := &file_wire_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10101,7 +10199,7 @@ func (x *ReopenRequest) String() string {
 func (*ReopenRequest) ProtoMessage() {}
 
 func (x *ReopenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[106]
+	mi := &file_wire_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10114,7 +10212,7 @@ func (x *ReopenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenRequest.ProtoReflect.Descriptor instead.
 func (*ReopenRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{106}
+	return file_wire_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ReopenRequest) GetOpens() []*Reopen {
@@ -10146,7 +10244,7 @@ type Reopen struct {
 
 func (x *Reopen) Reset() {
 	*x = Reopen{}
-	mi := &file_wire_proto_msgTypes[107]
+	mi := &file_wire_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10158,7 +10256,7 @@ func (x *Reopen) String() string {
 func (*Reopen) ProtoMessage() {}
 
 func (x *Reopen) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[107]
+	mi := &file_wire_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10171,7 +10269,7 @@ func (x *Reopen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reopen.ProtoReflect.Descriptor instead.
 func (*Reopen) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{107}
+	return file_wire_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Reopen) GetSeq() uint64 {
@@ -10253,7 +10351,7 @@ type ChangelogRequest struct {
 
 func (x *ChangelogRequest) Reset() {
 	*x = ChangelogRequest{}
-	mi := &file_wire_proto_msgTypes[108]
+	mi := &file_wire_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10265,7 +10363,7 @@ func (x *ChangelogRequest) String() string {
 func (*ChangelogRequest) ProtoMessage() {}
 
 func (x *ChangelogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[108]
+	mi := &file_wire_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10278,7 +10376,7 @@ func (x *ChangelogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangelogRequest.ProtoReflect.Descriptor instead.
 func (*ChangelogRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{108}
+	return file_wire_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ChangelogRequest) GetCaller() *Caller {
@@ -10326,7 +10424,7 @@ type ChangelogReply struct {
 
 func (x *ChangelogReply) Reset() {
 	*x = ChangelogReply{}
-	mi := &file_wire_proto_msgTypes[109]
+	mi := &file_wire_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10338,7 +10436,7 @@ func (x *ChangelogReply) String() string {
 func (*ChangelogReply) ProtoMessage() {}
 
 func (x *ChangelogReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[109]
+	mi := &file_wire_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10351,7 +10449,7 @@ func (x *ChangelogReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangelogReply.ProtoReflect.Descriptor instead.
 func (*ChangelogReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{109}
+	return file_wire_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ChangelogReply) GetPage() []byte {
@@ -10371,7 +10469,7 @@ type ReopenReply struct {
 
 func (x *ReopenReply) Reset() {
 	*x = ReopenReply{}
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10383,7 +10481,7 @@ func (x *ReopenReply) String() string {
 func (*ReopenReply) ProtoMessage() {}
 
 func (x *ReopenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10396,7 +10494,7 @@ func (x *ReopenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenReply.ProtoReflect.Descriptor instead.
 func (*ReopenReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{110}
+	return file_wire_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ReopenReply) GetStatus() []uint32 {
@@ -10418,7 +10516,7 @@ type SyncRequest struct {
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10430,7 +10528,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10443,7 +10541,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{111}
+	return file_wire_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SyncRequest) GetSeq() uint64 {
@@ -10477,7 +10575,7 @@ type SeqReply struct {
 
 func (x *SeqReply) Reset() {
 	*x = SeqReply{}
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10489,7 +10587,7 @@ func (x *SeqReply) String() string {
 func (*SeqReply) ProtoMessage() {}
 
 func (x *SeqReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10502,7 +10600,7 @@ func (x *SeqReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeqReply.ProtoReflect.Descriptor instead.
 func (*SeqReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{112}
+	return file_wire_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SeqReply) GetFirst() uint64 {
@@ -10532,7 +10630,7 @@ type PathRequest struct {
 
 func (x *PathRequest) Reset() {
 	*x = PathRequest{}
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10544,7 +10642,7 @@ func (x *PathRequest) String() string {
 func (*PathRequest) ProtoMessage() {}
 
 func (x *PathRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10557,7 +10655,7 @@ func (x *PathRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathRequest.ProtoReflect.Descriptor instead.
 func (*PathRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{113}
+	return file_wire_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *PathRequest) GetCaller() *Caller {
@@ -10597,7 +10695,7 @@ type PathReply struct {
 
 func (x *PathReply) Reset() {
 	*x = PathReply{}
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10609,7 +10707,7 @@ func (x *PathReply) String() string {
 func (*PathReply) ProtoMessage() {}
 
 func (x *PathReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10622,7 +10720,7 @@ func (x *PathReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathReply.ProtoReflect.Descriptor instead.
 func (*PathReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{114}
+	return file_wire_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *PathReply) GetPaths() [][]byte {
@@ -10649,7 +10747,7 @@ type LayoutRequest struct {
 
 func (x *LayoutRequest) Reset() {
 	*x = LayoutRequest{}
-	mi := &file_wire_proto_msgTypes[115]
+	mi := &file_wire_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10661,7 +10759,7 @@ func (x *LayoutRequest) String() string {
 func (*LayoutRequest) ProtoMessage() {}
 
 func (x *LayoutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[115]
+	mi := &file_wire_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10674,7 +10772,7 @@ func (x *LayoutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutRequest.ProtoReflect.Descriptor instead.
 func (*LayoutRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{115}
+	return file_wire_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *LayoutRequest) GetCaller() *Caller {
@@ -10738,7 +10836,7 @@ type LayoutIntentRequest struct {
 
 func (x *LayoutIntentRequest) Reset() {
 	*x = LayoutIntentRequest{}
-	mi := &file_wire_proto_msgTypes[116]
+	mi := &file_wire_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10750,7 +10848,7 @@ func (x *LayoutIntentRequest) String() string {
 func (*LayoutIntentRequest) ProtoMessage() {}
 
 func (x *LayoutIntentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[116]
+	mi := &file_wire_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10763,7 +10861,7 @@ func (x *LayoutIntentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutIntentRequest.ProtoReflect.Descriptor instead.
 func (*LayoutIntentRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{116}
+	return file_wire_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *LayoutIntentRequest) GetCaller() *Caller {
@@ -10841,7 +10939,7 @@ type LayoutEditRequest struct {
 
 func (x *LayoutEditRequest) Reset() {
 	*x = LayoutEditRequest{}
-	mi := &file_wire_proto_msgTypes[117]
+	mi := &file_wire_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10853,7 +10951,7 @@ func (x *LayoutEditRequest) String() string {
 func (*LayoutEditRequest) ProtoMessage() {}
 
 func (x *LayoutEditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[117]
+	mi := &file_wire_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10866,7 +10964,7 @@ func (x *LayoutEditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutEditRequest.ProtoReflect.Descriptor instead.
 func (*LayoutEditRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{117}
+	return file_wire_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *LayoutEditRequest) GetCaller() *Caller {
@@ -10967,7 +11065,7 @@ type SwapLayoutsRequest struct {
 
 func (x *SwapLayoutsRequest) Reset() {
 	*x = SwapLayoutsRequest{}
-	mi := &file_wire_proto_msgTypes[118]
+	mi := &file_wire_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10979,7 +11077,7 @@ func (x *SwapLayoutsRequest) String() string {
 func (*SwapLayoutsRequest) ProtoMessage() {}
 
 func (x *SwapLayoutsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[118]
+	mi := &file_wire_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10992,7 +11090,7 @@ func (x *SwapLayoutsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapLayoutsRequest.ProtoReflect.Descriptor instead.
 func (*SwapLayoutsRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{118}
+	return file_wire_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *SwapLayoutsRequest) GetCaller() *Caller {
@@ -11067,7 +11165,7 @@ type ParentsReply struct {
 
 func (x *ParentsReply) Reset() {
 	*x = ParentsReply{}
-	mi := &file_wire_proto_msgTypes[119]
+	mi := &file_wire_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11079,7 +11177,7 @@ func (x *ParentsReply) String() string {
 func (*ParentsReply) ProtoMessage() {}
 
 func (x *ParentsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[119]
+	mi := &file_wire_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11092,7 +11190,7 @@ func (x *ParentsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentsReply.ProtoReflect.Descriptor instead.
 func (*ParentsReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{119}
+	return file_wire_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ParentsReply) GetLinks() []*ParentsReply_Link {
@@ -11119,7 +11217,7 @@ type PermitRequest struct {
 
 func (x *PermitRequest) Reset() {
 	*x = PermitRequest{}
-	mi := &file_wire_proto_msgTypes[120]
+	mi := &file_wire_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11131,7 +11229,7 @@ func (x *PermitRequest) String() string {
 func (*PermitRequest) ProtoMessage() {}
 
 func (x *PermitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[120]
+	mi := &file_wire_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11144,7 +11242,7 @@ func (x *PermitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermitRequest.ProtoReflect.Descriptor instead.
 func (*PermitRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{120}
+	return file_wire_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *PermitRequest) GetSeq() uint64 {
@@ -11198,7 +11296,7 @@ type PermitReply struct {
 
 func (x *PermitReply) Reset() {
 	*x = PermitReply{}
-	mi := &file_wire_proto_msgTypes[121]
+	mi := &file_wire_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11210,7 +11308,7 @@ func (x *PermitReply) String() string {
 func (*PermitReply) ProtoMessage() {}
 
 func (x *PermitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[121]
+	mi := &file_wire_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11223,7 +11321,7 @@ func (x *PermitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermitReply.ProtoReflect.Descriptor instead.
 func (*PermitReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{121}
+	return file_wire_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *PermitReply) GetCapabilities() []byte {
@@ -11246,7 +11344,7 @@ type ReissueRequest struct {
 
 func (x *ReissueRequest) Reset() {
 	*x = ReissueRequest{}
-	mi := &file_wire_proto_msgTypes[122]
+	mi := &file_wire_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11258,7 +11356,7 @@ func (x *ReissueRequest) String() string {
 func (*ReissueRequest) ProtoMessage() {}
 
 func (x *ReissueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[122]
+	mi := &file_wire_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11271,7 +11369,7 @@ func (x *ReissueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReissueRequest.ProtoReflect.Descriptor instead.
 func (*ReissueRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{122}
+	return file_wire_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ReissueRequest) GetFrom() uint32 {
@@ -11300,7 +11398,7 @@ type ReissueReply struct {
 
 func (x *ReissueReply) Reset() {
 	*x = ReissueReply{}
-	mi := &file_wire_proto_msgTypes[123]
+	mi := &file_wire_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11312,7 +11410,7 @@ func (x *ReissueReply) String() string {
 func (*ReissueReply) ProtoMessage() {}
 
 func (x *ReissueReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[123]
+	mi := &file_wire_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11325,7 +11423,7 @@ func (x *ReissueReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReissueReply.ProtoReflect.Descriptor instead.
 func (*ReissueReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{123}
+	return file_wire_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ReissueReply) GetGeneration() uint32 {
@@ -11362,7 +11460,7 @@ type Ticket struct {
 
 func (x *Ticket) Reset() {
 	*x = Ticket{}
-	mi := &file_wire_proto_msgTypes[124]
+	mi := &file_wire_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11374,7 +11472,7 @@ func (x *Ticket) String() string {
 func (*Ticket) ProtoMessage() {}
 
 func (x *Ticket) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[124]
+	mi := &file_wire_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11387,7 +11485,7 @@ func (x *Ticket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ticket.ProtoReflect.Descriptor instead.
 func (*Ticket) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{124}
+	return file_wire_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Ticket) GetSeq() uint64 {
@@ -11434,7 +11532,7 @@ type FailCopyRequest struct {
 
 func (x *FailCopyRequest) Reset() {
 	*x = FailCopyRequest{}
-	mi := &file_wire_proto_msgTypes[125]
+	mi := &file_wire_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11446,7 +11544,7 @@ func (x *FailCopyRequest) String() string {
 func (*FailCopyRequest) ProtoMessage() {}
 
 func (x *FailCopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[125]
+	mi := &file_wire_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11459,7 +11557,7 @@ func (x *FailCopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailCopyRequest.ProtoReflect.Descriptor instead.
 func (*FailCopyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{125}
+	return file_wire_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *FailCopyRequest) GetSeq() uint64 {
@@ -11514,7 +11612,7 @@ type FailCopyReply struct {
 
 func (x *FailCopyReply) Reset() {
 	*x = FailCopyReply{}
-	mi := &file_wire_proto_msgTypes[126]
+	mi := &file_wire_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11526,7 +11624,7 @@ func (x *FailCopyReply) String() string {
 func (*FailCopyReply) ProtoMessage() {}
 
 func (x *FailCopyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[126]
+	mi := &file_wire_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11539,7 +11637,7 @@ func (x *FailCopyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailCopyReply.ProtoReflect.Descriptor instead.
 func (*FailCopyReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{126}
+	return file_wire_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *FailCopyReply) GetLayout() []byte {
@@ -11570,7 +11668,7 @@ type MirrorRequest struct {
 
 func (x *MirrorRequest) Reset() {
 	*x = MirrorRequest{}
-	mi := &file_wire_proto_msgTypes[127]
+	mi := &file_wire_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11582,7 +11680,7 @@ func (x *MirrorRequest) String() string {
 func (*MirrorRequest) ProtoMessage() {}
 
 func (x *MirrorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[127]
+	mi := &file_wire_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11595,7 +11693,7 @@ func (x *MirrorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorRequest.ProtoReflect.Descriptor instead.
 func (*MirrorRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{127}
+	return file_wire_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *MirrorRequest) GetCaller() *Caller {
@@ -11693,7 +11791,7 @@ type MirrorReply struct {
 
 func (x *MirrorReply) Reset() {
 	*x = MirrorReply{}
-	mi := &file_wire_proto_msgTypes[128]
+	mi := &file_wire_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11705,7 +11803,7 @@ func (x *MirrorReply) String() string {
 func (*MirrorReply) ProtoMessage() {}
 
 func (x *MirrorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[128]
+	mi := &file_wire_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11718,7 +11816,7 @@ func (x *MirrorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorReply.ProtoReflect.Descriptor instead.
 func (*MirrorReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{128}
+	return file_wire_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *MirrorReply) GetCursor() []byte {
@@ -11782,7 +11880,7 @@ type MirrorDifference struct {
 
 func (x *MirrorDifference) Reset() {
 	*x = MirrorDifference{}
-	mi := &file_wire_proto_msgTypes[129]
+	mi := &file_wire_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11794,7 +11892,7 @@ func (x *MirrorDifference) String() string {
 func (*MirrorDifference) ProtoMessage() {}
 
 func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[129]
+	mi := &file_wire_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11807,7 +11905,7 @@ func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorDifference.ProtoReflect.Descriptor instead.
 func (*MirrorDifference) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{129}
+	return file_wire_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *MirrorDifference) GetMirror() uint32 {
@@ -11891,7 +11989,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_wire_proto_msgTypes[130]
+	mi := &file_wire_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11903,7 +12001,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[130]
+	mi := &file_wire_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11916,7 +12014,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{130}
+	return file_wire_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *Object) GetGroup() uint32 {
@@ -12003,7 +12101,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wire_proto_msgTypes[131]
+	mi := &file_wire_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12015,7 +12113,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[131]
+	mi := &file_wire_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12028,7 +12126,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{131}
+	return file_wire_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ReadRequest) GetObject() *Object {
@@ -12072,7 +12170,7 @@ type ReadReply struct {
 
 func (x *ReadReply) Reset() {
 	*x = ReadReply{}
-	mi := &file_wire_proto_msgTypes[132]
+	mi := &file_wire_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12084,7 +12182,7 @@ func (x *ReadReply) String() string {
 func (*ReadReply) ProtoMessage() {}
 
 func (x *ReadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[132]
+	mi := &file_wire_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12097,7 +12195,7 @@ func (x *ReadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReply.ProtoReflect.Descriptor instead.
 func (*ReadReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{132}
+	return file_wire_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ReadReply) GetSize() uint64 {
@@ -12151,7 +12249,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_wire_proto_msgTypes[133]
+	mi := &file_wire_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12163,7 +12261,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[133]
+	mi := &file_wire_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12176,7 +12274,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{133}
+	return file_wire_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *WriteRequest) GetObject() *Object {
@@ -12328,7 +12426,7 @@ type ObjectReply struct {
 
 func (x *ObjectReply) Reset() {
 	*x = ObjectReply{}
-	mi := &file_wire_proto_msgTypes[134]
+	mi := &file_wire_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12340,7 +12438,7 @@ func (x *ObjectReply) String() string {
 func (*ObjectReply) ProtoMessage() {}
 
 func (x *ObjectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[134]
+	mi := &file_wire_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12353,7 +12451,7 @@ func (x *ObjectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectReply.ProtoReflect.Descriptor instead.
 func (*ObjectReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{134}
+	return file_wire_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ObjectReply) GetSize() uint64 {
@@ -12468,7 +12566,7 @@ type PunchRequest struct {
 
 func (x *PunchRequest) Reset() {
 	*x = PunchRequest{}
-	mi := &file_wire_proto_msgTypes[135]
+	mi := &file_wire_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12480,7 +12578,7 @@ func (x *PunchRequest) String() string {
 func (*PunchRequest) ProtoMessage() {}
 
 func (x *PunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[135]
+	mi := &file_wire_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12493,7 +12591,7 @@ func (x *PunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PunchRequest.ProtoReflect.Descriptor instead.
 func (*PunchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{135}
+	return file_wire_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *PunchRequest) GetObject() *Object {
@@ -12570,7 +12668,7 @@ type ReserveRequest struct {
 
 func (x *ReserveRequest) Reset() {
 	*x = ReserveRequest{}
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12582,7 +12680,7 @@ func (x *ReserveRequest) String() string {
 func (*ReserveRequest) ProtoMessage() {}
 
 func (x *ReserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12595,7 +12693,7 @@ func (x *ReserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveRequest.ProtoReflect.Descriptor instead.
 func (*ReserveRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{136}
+	return file_wire_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *ReserveRequest) GetObject() *Object {
@@ -12643,7 +12741,7 @@ type ReserveReply struct {
 
 func (x *ReserveReply) Reset() {
 	*x = ReserveReply{}
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12655,7 +12753,7 @@ func (x *ReserveReply) String() string {
 func (*ReserveReply) ProtoMessage() {}
 
 func (x *ReserveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12668,7 +12766,7 @@ func (x *ReserveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveReply.ProtoReflect.Descriptor instead.
 func (*ReserveReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{137}
+	return file_wire_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ReserveReply) GetUnsavedBytes() uint64 {
@@ -12708,7 +12806,7 @@ type FallocateRequest struct {
 
 func (x *FallocateRequest) Reset() {
 	*x = FallocateRequest{}
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12720,7 +12818,7 @@ func (x *FallocateRequest) String() string {
 func (*FallocateRequest) ProtoMessage() {}
 
 func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12733,7 +12831,7 @@ func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FallocateRequest.ProtoReflect.Descriptor instead.
 func (*FallocateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{138}
+	return file_wire_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *FallocateRequest) GetObject() *Object {
@@ -12849,7 +12947,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12861,7 +12959,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12874,7 +12972,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{139}
+	return file_wire_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *SeekRequest) GetObject() *Object {
@@ -12916,7 +13014,7 @@ type GlimpseRequest struct {
 
 func (x *GlimpseRequest) Reset() {
 	*x = GlimpseRequest{}
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12928,7 +13026,7 @@ func (x *GlimpseRequest) String() string {
 func (*GlimpseRequest) ProtoMessage() {}
 
 func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12941,7 +13039,7 @@ func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseRequest.ProtoReflect.Descriptor instead.
 func (*GlimpseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{140}
+	return file_wire_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *GlimpseRequest) GetObject() *Object {
@@ -12973,7 +13071,7 @@ type AdviseRequest struct {
 
 func (x *AdviseRequest) Reset() {
 	*x = AdviseRequest{}
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12985,7 +13083,7 @@ func (x *AdviseRequest) String() string {
 func (*AdviseRequest) ProtoMessage() {}
 
 func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12998,7 +13096,7 @@ func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseRequest.ProtoReflect.Descriptor instead.
 func (*AdviseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{141}
+	return file_wire_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *AdviseRequest) GetObject() *Object {
@@ -13039,7 +13137,7 @@ type ObjectSyncRequest struct {
 
 func (x *ObjectSyncRequest) Reset() {
 	*x = ObjectSyncRequest{}
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13051,7 +13149,7 @@ func (x *ObjectSyncRequest) String() string {
 func (*ObjectSyncRequest) ProtoMessage() {}
 
 func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13064,7 +13162,7 @@ func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSyncRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{142}
+	return file_wire_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ObjectSyncRequest) GetObject() *Object {
@@ -13099,7 +13197,7 @@ type ObjectSetattrRequest struct {
 
 func (x *ObjectSetattrRequest) Reset() {
 	*x = ObjectSetattrRequest{}
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13111,7 +13209,7 @@ func (x *ObjectSetattrRequest) String() string {
 func (*ObjectSetattrRequest) ProtoMessage() {}
 
 func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13124,7 +13222,7 @@ func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSetattrRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{143}
+	return file_wire_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ObjectSetattrRequest) GetObject() *Object {
@@ -13196,7 +13294,7 @@ type PrecreateRequest struct {
 
 func (x *PrecreateRequest) Reset() {
 	*x = PrecreateRequest{}
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13208,7 +13306,7 @@ func (x *PrecreateRequest) String() string {
 func (*PrecreateRequest) ProtoMessage() {}
 
 func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13221,7 +13319,7 @@ func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateRequest.ProtoReflect.Descriptor instead.
 func (*PrecreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{144}
+	return file_wire_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *PrecreateRequest) GetGroup() uint32 {
@@ -13285,7 +13383,7 @@ type PrecreateReply struct {
 
 func (x *PrecreateReply) Reset() {
 	*x = PrecreateReply{}
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13297,7 +13395,7 @@ func (x *PrecreateReply) String() string {
 func (*PrecreateReply) ProtoMessage() {}
 
 func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13310,7 +13408,7 @@ func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateReply.ProtoReflect.Descriptor instead.
 func (*PrecreateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{145}
+	return file_wire_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *PrecreateReply) GetLast() uint64 {
@@ -13347,7 +13445,7 @@ type ListedObject struct {
 
 func (x *ListedObject) Reset() {
 	*x = ListedObject{}
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13359,7 +13457,7 @@ func (x *ListedObject) String() string {
 func (*ListedObject) ProtoMessage() {}
 
 func (x *ListedObject) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13372,7 +13470,7 @@ func (x *ListedObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedObject.ProtoReflect.Descriptor instead.
 func (*ListedObject) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{146}
+	return file_wire_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ListedObject) GetObject() *Object {
@@ -13429,7 +13527,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13441,7 +13539,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13454,7 +13552,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{147}
+	return file_wire_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *Placement) GetComplete() bool {
@@ -13552,7 +13650,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13564,7 +13662,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13577,7 +13675,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{148}
+	return file_wire_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *DestroyRequest) GetGroup() uint32 {
@@ -13634,7 +13732,7 @@ type HealRequest struct {
 
 func (x *HealRequest) Reset() {
 	*x = HealRequest{}
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13646,7 +13744,7 @@ func (x *HealRequest) String() string {
 func (*HealRequest) ProtoMessage() {}
 
 func (x *HealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13659,7 +13757,7 @@ func (x *HealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealRequest.ProtoReflect.Descriptor instead.
 func (*HealRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{149}
+	return file_wire_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *HealRequest) GetVerb() HealRequest_Verb {
@@ -13821,7 +13919,7 @@ type Term struct {
 
 func (x *Term) Reset() {
 	*x = Term{}
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13833,7 +13931,7 @@ func (x *Term) String() string {
 func (*Term) ProtoMessage() {}
 
 func (x *Term) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13846,7 +13944,7 @@ func (x *Term) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Term.ProtoReflect.Descriptor instead.
 func (*Term) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{150}
+	return file_wire_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *Term) GetSource() *FetchSource {
@@ -13887,7 +13985,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13899,7 +13997,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13912,7 +14010,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{151}
+	return file_wire_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *HistoryRequest) GetVerb() HistoryRequest_Verb {
@@ -13972,7 +14070,7 @@ type ObjectVersion struct {
 
 func (x *ObjectVersion) Reset() {
 	*x = ObjectVersion{}
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13984,7 +14082,7 @@ func (x *ObjectVersion) String() string {
 func (*ObjectVersion) ProtoMessage() {}
 
 func (x *ObjectVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13997,7 +14095,7 @@ func (x *ObjectVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectVersion.ProtoReflect.Descriptor instead.
 func (*ObjectVersion) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{152}
+	return file_wire_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ObjectVersion) GetEpoch() uint32 {
@@ -14060,7 +14158,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14072,7 +14170,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14085,7 +14183,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{153}
+	return file_wire_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *SnapshotRequest) GetVerb() SnapshotRequest_Verb {
@@ -14144,7 +14242,7 @@ type SnapshotReply struct {
 
 func (x *SnapshotReply) Reset() {
 	*x = SnapshotReply{}
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14156,7 +14254,7 @@ func (x *SnapshotReply) String() string {
 func (*SnapshotReply) ProtoMessage() {}
 
 func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14169,7 +14267,7 @@ func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReply.ProtoReflect.Descriptor instead.
 func (*SnapshotReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{154}
+	return file_wire_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *SnapshotReply) GetHighest() uint32 {
@@ -14213,7 +14311,7 @@ type SnapshotDiffRequest struct {
 
 func (x *SnapshotDiffRequest) Reset() {
 	*x = SnapshotDiffRequest{}
-	mi := &file_wire_proto_msgTypes[155]
+	mi := &file_wire_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14225,7 +14323,7 @@ func (x *SnapshotDiffRequest) String() string {
 func (*SnapshotDiffRequest) ProtoMessage() {}
 
 func (x *SnapshotDiffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[155]
+	mi := &file_wire_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14238,7 +14336,7 @@ func (x *SnapshotDiffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiffRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotDiffRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{155}
+	return file_wire_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *SnapshotDiffRequest) GetCaller() *Caller {
@@ -14279,7 +14377,7 @@ type SnapshotDiffReply struct {
 
 func (x *SnapshotDiffReply) Reset() {
 	*x = SnapshotDiffReply{}
-	mi := &file_wire_proto_msgTypes[156]
+	mi := &file_wire_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14291,7 +14389,7 @@ func (x *SnapshotDiffReply) String() string {
 func (*SnapshotDiffReply) ProtoMessage() {}
 
 func (x *SnapshotDiffReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[156]
+	mi := &file_wire_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14304,7 +14402,7 @@ func (x *SnapshotDiffReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiffReply.ProtoReflect.Descriptor instead.
 func (*SnapshotDiffReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{156}
+	return file_wire_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *SnapshotDiffReply) GetPage() []byte {
@@ -14328,7 +14426,7 @@ type FetchSource struct {
 
 func (x *FetchSource) Reset() {
 	*x = FetchSource{}
-	mi := &file_wire_proto_msgTypes[157]
+	mi := &file_wire_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14340,7 +14438,7 @@ func (x *FetchSource) String() string {
 func (*FetchSource) ProtoMessage() {}
 
 func (x *FetchSource) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[157]
+	mi := &file_wire_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14353,7 +14451,7 @@ func (x *FetchSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchSource.ProtoReflect.Descriptor instead.
 func (*FetchSource) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{157}
+	return file_wire_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *FetchSource) GetTarget() []byte {
@@ -14435,7 +14533,7 @@ type HealReply struct {
 
 func (x *HealReply) Reset() {
 	*x = HealReply{}
-	mi := &file_wire_proto_msgTypes[158]
+	mi := &file_wire_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14447,7 +14545,7 @@ func (x *HealReply) String() string {
 func (*HealReply) ProtoMessage() {}
 
 func (x *HealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[158]
+	mi := &file_wire_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14460,7 +14558,7 @@ func (x *HealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealReply.ProtoReflect.Descriptor instead.
 func (*HealReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{158}
+	return file_wire_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *HealReply) GetRecovering() bool {
@@ -14699,7 +14797,7 @@ type FenceRefusal struct {
 
 func (x *FenceRefusal) Reset() {
 	*x = FenceRefusal{}
-	mi := &file_wire_proto_msgTypes[159]
+	mi := &file_wire_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14711,7 +14809,7 @@ func (x *FenceRefusal) String() string {
 func (*FenceRefusal) ProtoMessage() {}
 
 func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[159]
+	mi := &file_wire_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14724,7 +14822,7 @@ func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRefusal.ProtoReflect.Descriptor instead.
 func (*FenceRefusal) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{159}
+	return file_wire_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *FenceRefusal) GetSeq() uint64 {
@@ -14769,7 +14867,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_wire_proto_msgTypes[160]
+	mi := &file_wire_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14781,7 +14879,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[160]
+	mi := &file_wire_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14794,7 +14892,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{160}
+	return file_wire_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *TrashRequest) GetCaller() *Caller {
@@ -14891,7 +14989,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_wire_proto_msgTypes[161]
+	mi := &file_wire_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14903,7 +15001,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[161]
+	mi := &file_wire_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14916,7 +15014,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{161}
+	return file_wire_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *TrashReply) GetResult() []byte {
@@ -14936,7 +15034,7 @@ type ReclaimRequest struct {
 
 func (x *ReclaimRequest) Reset() {
 	*x = ReclaimRequest{}
-	mi := &file_wire_proto_msgTypes[162]
+	mi := &file_wire_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14948,7 +15046,7 @@ func (x *ReclaimRequest) String() string {
 func (*ReclaimRequest) ProtoMessage() {}
 
 func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[162]
+	mi := &file_wire_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14961,7 +15059,7 @@ func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
 func (*ReclaimRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{162}
+	return file_wire_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *ReclaimRequest) GetAvailBytes() uint64 {
@@ -14989,7 +15087,7 @@ type DelegateRequest struct {
 
 func (x *DelegateRequest) Reset() {
 	*x = DelegateRequest{}
-	mi := &file_wire_proto_msgTypes[163]
+	mi := &file_wire_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15001,7 +15099,7 @@ func (x *DelegateRequest) String() string {
 func (*DelegateRequest) ProtoMessage() {}
 
 func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[163]
+	mi := &file_wire_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15014,7 +15112,7 @@ func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateRequest.ProtoReflect.Descriptor instead.
 func (*DelegateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{163}
+	return file_wire_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *DelegateRequest) GetSeqs() []uint64 {
@@ -15070,7 +15168,7 @@ type QuotaOwner struct {
 
 func (x *QuotaOwner) Reset() {
 	*x = QuotaOwner{}
-	mi := &file_wire_proto_msgTypes[164]
+	mi := &file_wire_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15082,7 +15180,7 @@ func (x *QuotaOwner) String() string {
 func (*QuotaOwner) ProtoMessage() {}
 
 func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[164]
+	mi := &file_wire_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15095,7 +15193,7 @@ func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaOwner.ProtoReflect.Descriptor instead.
 func (*QuotaOwner) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{164}
+	return file_wire_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *QuotaOwner) GetUid() uint32 {
@@ -15139,7 +15237,7 @@ type DelegateReply struct {
 
 func (x *DelegateReply) Reset() {
 	*x = DelegateReply{}
-	mi := &file_wire_proto_msgTypes[165]
+	mi := &file_wire_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15151,7 +15249,7 @@ func (x *DelegateReply) String() string {
 func (*DelegateReply) ProtoMessage() {}
 
 func (x *DelegateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[165]
+	mi := &file_wire_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15164,7 +15262,7 @@ func (x *DelegateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateReply.ProtoReflect.Descriptor instead.
 func (*DelegateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{165}
+	return file_wire_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *DelegateReply) GetLayout() []byte {
@@ -15221,7 +15319,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_wire_proto_msgTypes[166]
+	mi := &file_wire_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15233,7 +15331,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[166]
+	mi := &file_wire_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15246,7 +15344,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{166}
+	return file_wire_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *BatchRequest) GetCallers() []*Caller {
@@ -15307,7 +15405,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_wire_proto_msgTypes[167]
+	mi := &file_wire_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15319,7 +15417,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[167]
+	mi := &file_wire_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15332,7 +15430,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{167}
+	return file_wire_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *Change) GetKind() uint32 {
@@ -15479,7 +15577,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_wire_proto_msgTypes[168]
+	mi := &file_wire_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15491,7 +15589,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[168]
+	mi := &file_wire_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15504,7 +15602,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{168}
+	return file_wire_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *BatchReply) GetRecovery() []byte {
@@ -15533,7 +15631,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_wire_proto_msgTypes[169]
+	mi := &file_wire_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15545,7 +15643,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[169]
+	mi := &file_wire_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15558,7 +15656,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{169}
+	return file_wire_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *RecallRequest) GetInos() []uint64 {
@@ -15585,7 +15683,7 @@ type RecallReply struct {
 
 func (x *RecallReply) Reset() {
 	*x = RecallReply{}
-	mi := &file_wire_proto_msgTypes[170]
+	mi := &file_wire_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15597,7 +15695,7 @@ func (x *RecallReply) String() string {
 func (*RecallReply) ProtoMessage() {}
 
 func (x *RecallReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[170]
+	mi := &file_wire_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15610,7 +15708,7 @@ func (x *RecallReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallReply.ProtoReflect.Descriptor instead.
 func (*RecallReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{170}
+	return file_wire_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *RecallReply) GetFloor() uint64 {
@@ -15635,7 +15733,7 @@ type TruncateNotice struct {
 
 func (x *TruncateNotice) Reset() {
 	*x = TruncateNotice{}
-	mi := &file_wire_proto_msgTypes[171]
+	mi := &file_wire_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15647,7 +15745,7 @@ func (x *TruncateNotice) String() string {
 func (*TruncateNotice) ProtoMessage() {}
 
 func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[171]
+	mi := &file_wire_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15660,7 +15758,7 @@ func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNotice.ProtoReflect.Descriptor instead.
 func (*TruncateNotice) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{171}
+	return file_wire_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *TruncateNotice) GetSeq() uint64 {
@@ -15703,7 +15801,7 @@ type TruncateNoticeReply struct {
 
 func (x *TruncateNoticeReply) Reset() {
 	*x = TruncateNoticeReply{}
-	mi := &file_wire_proto_msgTypes[172]
+	mi := &file_wire_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15715,7 +15813,7 @@ func (x *TruncateNoticeReply) String() string {
 func (*TruncateNoticeReply) ProtoMessage() {}
 
 func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[172]
+	mi := &file_wire_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15728,7 +15826,7 @@ func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNoticeReply.ProtoReflect.Descriptor instead.
 func (*TruncateNoticeReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{172}
+	return file_wire_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *TruncateNoticeReply) GetReady() bool {
@@ -15745,6 +15843,104 @@ func (x *TruncateNoticeReply) GetQueued() bool {
 	return false
 }
 
+// WriterRequest names the file of a STEP_DOWN or a RESUME.
+type WriterRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seq           uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	Oid           uint32                 `protobuf:"varint,2,opt,name=oid,proto3" json:"oid,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriterRequest) Reset() {
+	*x = WriterRequest{}
+	mi := &file_wire_proto_msgTypes[174]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriterRequest) ProtoMessage() {}
+
+func (x *WriterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[174]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriterRequest.ProtoReflect.Descriptor instead.
+func (*WriterRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{174}
+}
+
+func (x *WriterRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *WriterRequest) GetOid() uint32 {
+	if x != nil {
+		return x.Oid
+	}
+	return 0
+}
+
+type StepDownReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// state is a wire.Writers: what the client is for the file from now on.
+	State         uint32 `protobuf:"varint,1,opt,name=state,proto3" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepDownReply) Reset() {
+	*x = StepDownReply{}
+	mi := &file_wire_proto_msgTypes[175]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepDownReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepDownReply) ProtoMessage() {}
+
+func (x *StepDownReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[175]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepDownReply.ProtoReflect.Descriptor instead.
+func (*StepDownReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{175}
+}
+
+func (x *StepDownReply) GetState() uint32 {
+	if x != nil {
+		return x.State
+	}
+	return 0
+}
+
 type ParentsReply_Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -15756,7 +15952,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[173]
+	mi := &file_wire_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15768,7 +15964,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[173]
+	mi := &file_wire_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15781,7 +15977,7 @@ func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentsReply_Link.ProtoReflect.Descriptor instead.
 func (*ParentsReply_Link) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{119, 0}
+	return file_wire_proto_rawDescGZIP(), []int{120, 0}
 }
 
 func (x *ParentsReply_Link) GetSeq() uint64 {
@@ -15822,7 +16018,7 @@ type Placement_Parity struct {
 
 func (x *Placement_Parity) Reset() {
 	*x = Placement_Parity{}
-	mi := &file_wire_proto_msgTypes[174]
+	mi := &file_wire_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15834,7 +16030,7 @@ func (x *Placement_Parity) String() string {
 func (*Placement_Parity) ProtoMessage() {}
 
 func (x *Placement_Parity) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[174]
+	mi := &file_wire_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15847,7 +16043,7 @@ func (x *Placement_Parity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement_Parity.ProtoReflect.Descriptor instead.
 func (*Placement_Parity) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{147, 0}
+	return file_wire_proto_rawDescGZIP(), []int{148, 0}
 }
 
 func (x *Placement_Parity) GetData() uint32 {
@@ -15900,7 +16096,7 @@ type SnapshotRequest_Cut struct {
 
 func (x *SnapshotRequest_Cut) Reset() {
 	*x = SnapshotRequest_Cut{}
-	mi := &file_wire_proto_msgTypes[175]
+	mi := &file_wire_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15912,7 +16108,7 @@ func (x *SnapshotRequest_Cut) String() string {
 func (*SnapshotRequest_Cut) ProtoMessage() {}
 
 func (x *SnapshotRequest_Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[175]
+	mi := &file_wire_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15925,7 +16121,7 @@ func (x *SnapshotRequest_Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest_Cut.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest_Cut) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{153, 0}
+	return file_wire_proto_rawDescGZIP(), []int{154, 0}
 }
 
 func (x *SnapshotRequest_Cut) GetEpoch() uint32 {
@@ -16645,7 +16841,7 @@ const file_wire_proto_rawDesc = "" +
 	"\apresent\x18\x02 \x01(\fR\apresent\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06gather\x18\x04 \x01(\x04R\x06gather\x12\x14\n" +
-	"\x05mtime\x18\x05 \x01(\x03R\x05mtime\"\xe0\x03\n" +
+	"\x05mtime\x18\x05 \x01(\x03R\x05mtime\"\xd7\x04\n" +
 	"\n" +
 	"EntryReply\x12%\n" +
 	"\x04attr\x18\x01 \x01(\v2\x11.strake.wire.AttrR\x04attr\x12\x16\n" +
@@ -16663,13 +16859,22 @@ const file_wire_proto_rawDesc = "" +
 	"\adamaged\x18\x19 \x01(\bR\adamaged\x12\x1a\n" +
 	"\bupgraded\x18\x1a \x01(\bR\bupgraded\x12\x1d\n" +
 	"\n" +
-	"single_use\x18\x1b \x01(\bR\tsingleUse\"\xa6\x01\n" +
+	"single_use\x18\x1b \x01(\bR\tsingleUse\x12#\n" +
+	"\rother_writers\x18\x1c \x01(\rR\fotherWriters\x12-\n" +
+	"\awriters\x18\x1d \x03(\v2\x13.strake.wire.WriterR\awriters\x12!\n" +
+	"\fwriter_count\x18\x1e \x01(\rR\vwriterCount\"6\n" +
+	"\x06Writer\x12\x16\n" +
+	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\rR\x05state\"\xea\x01\n" +
 	"\x0eGetattrRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x03 \x01(\rR\x03oid\x12)\n" +
 	"\x04want\x18) \x01(\v2\x15.strake.wire.LockWantR\x04want\x12\x12\n" +
-	"\x04root\x18\x11 \x01(\bR\x04rootJ\x04\b\x04\x10\x05\"\xf0\x01\n" +
+	"\x04root\x18\x11 \x01(\bR\x04root\x12\x1f\n" +
+	"\vask_writers\x18\x12 \x01(\bR\n" +
+	"askWriters\x12!\n" +
+	"\flist_writers\x18\x13 \x01(\bR\vlistWritersJ\x04\b\x04\x10\x05\"\xf0\x01\n" +
 	"\vOpenRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
@@ -17445,7 +17650,12 @@ const file_wire_proto_rawDesc = "" +
 	"\x04done\x18\x04 \x01(\bR\x04done\"C\n" +
 	"\x13TruncateNoticeReply\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x16\n" +
-	"\x06queued\x18\x02 \x01(\bR\x06queuedB+Z)github.com/strakefs/strake/fs/wire/wirepbb\x06proto3"
+	"\x06queued\x18\x02 \x01(\bR\x06queued\"3\n" +
+	"\rWriterRequest\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
+	"\x03oid\x18\x02 \x01(\rR\x03oid\"%\n" +
+	"\rStepDownReply\x12\x14\n" +
+	"\x05state\x18\x01 \x01(\rR\x05stateB+Z)github.com/strakefs/strake/fs/wire/wirepbb\x06proto3"
 
 var (
 	file_wire_proto_rawDescOnce sync.Once
@@ -17460,7 +17670,7 @@ func file_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 176)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 179)
 var file_wire_proto_goTypes = []any{
 	(ConnectReply_Verdict)(0),     // 0: strake.wire.ConnectReply.Verdict
 	(MirrorRequest_Verb)(0),       // 1: strake.wire.MirrorRequest.Verb
@@ -17549,101 +17759,104 @@ var file_wire_proto_goTypes = []any{
 	(*LookupRequest)(nil),         // 84: strake.wire.LookupRequest
 	(*Data)(nil),                  // 85: strake.wire.Data
 	(*EntryReply)(nil),            // 86: strake.wire.EntryReply
-	(*GetattrRequest)(nil),        // 87: strake.wire.GetattrRequest
-	(*OpenRequest)(nil),           // 88: strake.wire.OpenRequest
-	(*OpenAheadRequest)(nil),      // 89: strake.wire.OpenAheadRequest
-	(*AheadFile)(nil),             // 90: strake.wire.AheadFile
-	(*OpenAheadReply)(nil),        // 91: strake.wire.OpenAheadReply
-	(*CreateRequest)(nil),         // 92: strake.wire.CreateRequest
-	(*LinkRequest)(nil),           // 93: strake.wire.LinkRequest
-	(*UnlinkRequest)(nil),         // 94: strake.wire.UnlinkRequest
-	(*Remover)(nil),               // 95: strake.wire.Remover
-	(*UnlinkReply)(nil),           // 96: strake.wire.UnlinkReply
-	(*RenameRequest)(nil),         // 97: strake.wire.RenameRequest
-	(*RenameReply)(nil),           // 98: strake.wire.RenameReply
-	(*SetattrRequest)(nil),        // 99: strake.wire.SetattrRequest
-	(*ReaddirRequest)(nil),        // 100: strake.wire.ReaddirRequest
-	(*ReaddirReply)(nil),          // 101: strake.wire.ReaddirReply
-	(*Dirent)(nil),                // 102: strake.wire.Dirent
-	(*XattrRequest)(nil),          // 103: strake.wire.XattrRequest
-	(*XattrReply)(nil),            // 104: strake.wire.XattrReply
-	(*ReadDataRequest)(nil),       // 105: strake.wire.ReadDataRequest
-	(*ReadDataReply)(nil),         // 106: strake.wire.ReadDataReply
-	(*DataExtent)(nil),            // 107: strake.wire.DataExtent
-	(*SizeReport)(nil),            // 108: strake.wire.SizeReport
-	(*CloseRequest)(nil),          // 109: strake.wire.CloseRequest
-	(*ReportSizesRequest)(nil),    // 110: strake.wire.ReportSizesRequest
-	(*ReportReply)(nil),           // 111: strake.wire.ReportReply
-	(*ReopenRequest)(nil),         // 112: strake.wire.ReopenRequest
-	(*Reopen)(nil),                // 113: strake.wire.Reopen
-	(*ChangelogRequest)(nil),      // 114: strake.wire.ChangelogRequest
-	(*ChangelogReply)(nil),        // 115: strake.wire.ChangelogReply
-	(*ReopenReply)(nil),           // 116: strake.wire.ReopenReply
-	(*SyncRequest)(nil),           // 117: strake.wire.SyncRequest
-	(*SeqReply)(nil),              // 118: strake.wire.SeqReply
-	(*PathRequest)(nil),           // 119: strake.wire.PathRequest
-	(*PathReply)(nil),             // 120: strake.wire.PathReply
-	(*LayoutRequest)(nil),         // 121: strake.wire.LayoutRequest
-	(*LayoutIntentRequest)(nil),   // 122: strake.wire.LayoutIntentRequest
-	(*LayoutEditRequest)(nil),     // 123: strake.wire.LayoutEditRequest
-	(*SwapLayoutsRequest)(nil),    // 124: strake.wire.SwapLayoutsRequest
-	(*ParentsReply)(nil),          // 125: strake.wire.ParentsReply
-	(*PermitRequest)(nil),         // 126: strake.wire.PermitRequest
-	(*PermitReply)(nil),           // 127: strake.wire.PermitReply
-	(*ReissueRequest)(nil),        // 128: strake.wire.ReissueRequest
-	(*ReissueReply)(nil),          // 129: strake.wire.ReissueReply
-	(*Ticket)(nil),                // 130: strake.wire.Ticket
-	(*FailCopyRequest)(nil),       // 131: strake.wire.FailCopyRequest
-	(*FailCopyReply)(nil),         // 132: strake.wire.FailCopyReply
-	(*MirrorRequest)(nil),         // 133: strake.wire.MirrorRequest
-	(*MirrorReply)(nil),           // 134: strake.wire.MirrorReply
-	(*MirrorDifference)(nil),      // 135: strake.wire.MirrorDifference
-	(*Object)(nil),                // 136: strake.wire.Object
-	(*ReadRequest)(nil),           // 137: strake.wire.ReadRequest
-	(*ReadReply)(nil),             // 138: strake.wire.ReadReply
-	(*WriteRequest)(nil),          // 139: strake.wire.WriteRequest
-	(*ObjectReply)(nil),           // 140: strake.wire.ObjectReply
-	(*PunchRequest)(nil),          // 141: strake.wire.PunchRequest
-	(*ReserveRequest)(nil),        // 142: strake.wire.ReserveRequest
-	(*ReserveReply)(nil),          // 143: strake.wire.ReserveReply
-	(*FallocateRequest)(nil),      // 144: strake.wire.FallocateRequest
-	(*SeekRequest)(nil),           // 145: strake.wire.SeekRequest
-	(*GlimpseRequest)(nil),        // 146: strake.wire.GlimpseRequest
-	(*AdviseRequest)(nil),         // 147: strake.wire.AdviseRequest
-	(*ObjectSyncRequest)(nil),     // 148: strake.wire.ObjectSyncRequest
-	(*ObjectSetattrRequest)(nil),  // 149: strake.wire.ObjectSetattrRequest
-	(*PrecreateRequest)(nil),      // 150: strake.wire.PrecreateRequest
-	(*PrecreateReply)(nil),        // 151: strake.wire.PrecreateReply
-	(*ListedObject)(nil),          // 152: strake.wire.ListedObject
-	(*Placement)(nil),             // 153: strake.wire.Placement
-	(*DestroyRequest)(nil),        // 154: strake.wire.DestroyRequest
-	(*HealRequest)(nil),           // 155: strake.wire.HealRequest
-	(*Term)(nil),                  // 156: strake.wire.Term
-	(*HistoryRequest)(nil),        // 157: strake.wire.HistoryRequest
-	(*ObjectVersion)(nil),         // 158: strake.wire.ObjectVersion
-	(*SnapshotRequest)(nil),       // 159: strake.wire.SnapshotRequest
-	(*SnapshotReply)(nil),         // 160: strake.wire.SnapshotReply
-	(*SnapshotDiffRequest)(nil),   // 161: strake.wire.SnapshotDiffRequest
-	(*SnapshotDiffReply)(nil),     // 162: strake.wire.SnapshotDiffReply
-	(*FetchSource)(nil),           // 163: strake.wire.FetchSource
-	(*HealReply)(nil),             // 164: strake.wire.HealReply
-	(*FenceRefusal)(nil),          // 165: strake.wire.FenceRefusal
-	(*TrashRequest)(nil),          // 166: strake.wire.TrashRequest
-	(*TrashReply)(nil),            // 167: strake.wire.TrashReply
-	(*ReclaimRequest)(nil),        // 168: strake.wire.ReclaimRequest
-	(*DelegateRequest)(nil),       // 169: strake.wire.DelegateRequest
-	(*QuotaOwner)(nil),            // 170: strake.wire.QuotaOwner
-	(*DelegateReply)(nil),         // 171: strake.wire.DelegateReply
-	(*BatchRequest)(nil),          // 172: strake.wire.BatchRequest
-	(*Change)(nil),                // 173: strake.wire.Change
-	(*BatchReply)(nil),            // 174: strake.wire.BatchReply
-	(*RecallRequest)(nil),         // 175: strake.wire.RecallRequest
-	(*RecallReply)(nil),           // 176: strake.wire.RecallReply
-	(*TruncateNotice)(nil),        // 177: strake.wire.TruncateNotice
-	(*TruncateNoticeReply)(nil),   // 178: strake.wire.TruncateNoticeReply
-	(*ParentsReply_Link)(nil),     // 179: strake.wire.ParentsReply.Link
-	(*Placement_Parity)(nil),      // 180: strake.wire.Placement.Parity
-	(*SnapshotRequest_Cut)(nil),   // 181: strake.wire.SnapshotRequest.Cut
+	(*Writer)(nil),                // 87: strake.wire.Writer
+	(*GetattrRequest)(nil),        // 88: strake.wire.GetattrRequest
+	(*OpenRequest)(nil),           // 89: strake.wire.OpenRequest
+	(*OpenAheadRequest)(nil),      // 90: strake.wire.OpenAheadRequest
+	(*AheadFile)(nil),             // 91: strake.wire.AheadFile
+	(*OpenAheadReply)(nil),        // 92: strake.wire.OpenAheadReply
+	(*CreateRequest)(nil),         // 93: strake.wire.CreateRequest
+	(*LinkRequest)(nil),           // 94: strake.wire.LinkRequest
+	(*UnlinkRequest)(nil),         // 95: strake.wire.UnlinkRequest
+	(*Remover)(nil),               // 96: strake.wire.Remover
+	(*UnlinkReply)(nil),           // 97: strake.wire.UnlinkReply
+	(*RenameRequest)(nil),         // 98: strake.wire.RenameRequest
+	(*RenameReply)(nil),           // 99: strake.wire.RenameReply
+	(*SetattrRequest)(nil),        // 100: strake.wire.SetattrRequest
+	(*ReaddirRequest)(nil),        // 101: strake.wire.ReaddirRequest
+	(*ReaddirReply)(nil),          // 102: strake.wire.ReaddirReply
+	(*Dirent)(nil),                // 103: strake.wire.Dirent
+	(*XattrRequest)(nil),          // 104: strake.wire.XattrRequest
+	(*XattrReply)(nil),            // 105: strake.wire.XattrReply
+	(*ReadDataRequest)(nil),       // 106: strake.wire.ReadDataRequest
+	(*ReadDataReply)(nil),         // 107: strake.wire.ReadDataReply
+	(*DataExtent)(nil),            // 108: strake.wire.DataExtent
+	(*SizeReport)(nil),            // 109: strake.wire.SizeReport
+	(*CloseRequest)(nil),          // 110: strake.wire.CloseRequest
+	(*ReportSizesRequest)(nil),    // 111: strake.wire.ReportSizesRequest
+	(*ReportReply)(nil),           // 112: strake.wire.ReportReply
+	(*ReopenRequest)(nil),         // 113: strake.wire.ReopenRequest
+	(*Reopen)(nil),                // 114: strake.wire.Reopen
+	(*ChangelogRequest)(nil),      // 115: strake.wire.ChangelogRequest
+	(*ChangelogReply)(nil),        // 116: strake.wire.ChangelogReply
+	(*ReopenReply)(nil),           // 117: strake.wire.ReopenReply
+	(*SyncRequest)(nil),           // 118: strake.wire.SyncRequest
+	(*SeqReply)(nil),              // 119: strake.wire.SeqReply
+	(*PathRequest)(nil),           // 120: strake.wire.PathRequest
+	(*PathReply)(nil),             // 121: strake.wire.PathReply
+	(*LayoutRequest)(nil),         // 122: strake.wire.LayoutRequest
+	(*LayoutIntentRequest)(nil),   // 123: strake.wire.LayoutIntentRequest
+	(*LayoutEditRequest)(nil),     // 124: strake.wire.LayoutEditRequest
+	(*SwapLayoutsRequest)(nil),    // 125: strake.wire.SwapLayoutsRequest
+	(*ParentsReply)(nil),          // 126: strake.wire.ParentsReply
+	(*PermitRequest)(nil),         // 127: strake.wire.PermitRequest
+	(*PermitReply)(nil),           // 128: strake.wire.PermitReply
+	(*ReissueRequest)(nil),        // 129: strake.wire.ReissueRequest
+	(*ReissueReply)(nil),          // 130: strake.wire.ReissueReply
+	(*Ticket)(nil),                // 131: strake.wire.Ticket
+	(*FailCopyRequest)(nil),       // 132: strake.wire.FailCopyRequest
+	(*FailCopyReply)(nil),         // 133: strake.wire.FailCopyReply
+	(*MirrorRequest)(nil),         // 134: strake.wire.MirrorRequest
+	(*MirrorReply)(nil),           // 135: strake.wire.MirrorReply
+	(*MirrorDifference)(nil),      // 136: strake.wire.MirrorDifference
+	(*Object)(nil),                // 137: strake.wire.Object
+	(*ReadRequest)(nil),           // 138: strake.wire.ReadRequest
+	(*ReadReply)(nil),             // 139: strake.wire.ReadReply
+	(*WriteRequest)(nil),          // 140: strake.wire.WriteRequest
+	(*ObjectReply)(nil),           // 141: strake.wire.ObjectReply
+	(*PunchRequest)(nil),          // 142: strake.wire.PunchRequest
+	(*ReserveRequest)(nil),        // 143: strake.wire.ReserveRequest
+	(*ReserveReply)(nil),          // 144: strake.wire.ReserveReply
+	(*FallocateRequest)(nil),      // 145: strake.wire.FallocateRequest
+	(*SeekRequest)(nil),           // 146: strake.wire.SeekRequest
+	(*GlimpseRequest)(nil),        // 147: strake.wire.GlimpseRequest
+	(*AdviseRequest)(nil),         // 148: strake.wire.AdviseRequest
+	(*ObjectSyncRequest)(nil),     // 149: strake.wire.ObjectSyncRequest
+	(*ObjectSetattrRequest)(nil),  // 150: strake.wire.ObjectSetattrRequest
+	(*PrecreateRequest)(nil),      // 151: strake.wire.PrecreateRequest
+	(*PrecreateReply)(nil),        // 152: strake.wire.PrecreateReply
+	(*ListedObject)(nil),          // 153: strake.wire.ListedObject
+	(*Placement)(nil),             // 154: strake.wire.Placement
+	(*DestroyRequest)(nil),        // 155: strake.wire.DestroyRequest
+	(*HealRequest)(nil),           // 156: strake.wire.HealRequest
+	(*Term)(nil),                  // 157: strake.wire.Term
+	(*HistoryRequest)(nil),        // 158: strake.wire.HistoryRequest
+	(*ObjectVersion)(nil),         // 159: strake.wire.ObjectVersion
+	(*SnapshotRequest)(nil),       // 160: strake.wire.SnapshotRequest
+	(*SnapshotReply)(nil),         // 161: strake.wire.SnapshotReply
+	(*SnapshotDiffRequest)(nil),   // 162: strake.wire.SnapshotDiffRequest
+	(*SnapshotDiffReply)(nil),     // 163: strake.wire.SnapshotDiffReply
+	(*FetchSource)(nil),           // 164: strake.wire.FetchSource
+	(*HealReply)(nil),             // 165: strake.wire.HealReply
+	(*FenceRefusal)(nil),          // 166: strake.wire.FenceRefusal
+	(*TrashRequest)(nil),          // 167: strake.wire.TrashRequest
+	(*TrashReply)(nil),            // 168: strake.wire.TrashReply
+	(*ReclaimRequest)(nil),        // 169: strake.wire.ReclaimRequest
+	(*DelegateRequest)(nil),       // 170: strake.wire.DelegateRequest
+	(*QuotaOwner)(nil),            // 171: strake.wire.QuotaOwner
+	(*DelegateReply)(nil),         // 172: strake.wire.DelegateReply
+	(*BatchRequest)(nil),          // 173: strake.wire.BatchRequest
+	(*Change)(nil),                // 174: strake.wire.Change
+	(*BatchReply)(nil),            // 175: strake.wire.BatchReply
+	(*RecallRequest)(nil),         // 176: strake.wire.RecallRequest
+	(*RecallReply)(nil),           // 177: strake.wire.RecallReply
+	(*TruncateNotice)(nil),        // 178: strake.wire.TruncateNotice
+	(*TruncateNoticeReply)(nil),   // 179: strake.wire.TruncateNoticeReply
+	(*WriterRequest)(nil),         // 180: strake.wire.WriterRequest
+	(*StepDownReply)(nil),         // 181: strake.wire.StepDownReply
+	(*ParentsReply_Link)(nil),     // 182: strake.wire.ParentsReply.Link
+	(*Placement_Parity)(nil),      // 183: strake.wire.Placement.Parity
+	(*SnapshotRequest_Cut)(nil),   // 184: strake.wire.SnapshotRequest.Cut
 }
 var file_wire_proto_depIdxs = []int32{
 	12,  // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
@@ -17654,12 +17867,12 @@ var file_wire_proto_depIdxs = []int32{
 	11,  // 5: strake.wire.ProveRequest.mdt:type_name -> strake.wire.Position
 	11,  // 6: strake.wire.ProveRequest.ost:type_name -> strake.wire.Position
 	14,  // 7: strake.wire.ProveRequest.outdated:type_name -> strake.wire.OutdatedObject
-	136, // 8: strake.wire.OutdatedObject.object:type_name -> strake.wire.Object
+	137, // 8: strake.wire.OutdatedObject.object:type_name -> strake.wire.Object
 	11,  // 9: strake.wire.ProveReply.ost:type_name -> strake.wire.Position
 	0,   // 10: strake.wire.ConnectReply.verdict:type_name -> strake.wire.ConnectReply.Verdict
 	11,  // 11: strake.wire.ConnectReply.challenge:type_name -> strake.wire.Position
 	20,  // 12: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
-	136, // 13: strake.wire.Problem.object:type_name -> strake.wire.Object
+	137, // 13: strake.wire.Problem.object:type_name -> strake.wire.Object
 	22,  // 14: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
 	26,  // 15: strake.wire.StatfsRequest.polls:type_name -> strake.wire.OstPoll
 	13,  // 16: strake.wire.OstPoll.prove:type_name -> strake.wire.ProveRequest
@@ -17702,104 +17915,105 @@ var file_wire_proto_depIdxs = []int32{
 	9,   // 53: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
 	85,  // 54: strake.wire.EntryReply.data:type_name -> strake.wire.Data
 	37,  // 55: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
-	8,   // 56: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
-	36,  // 57: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
-	8,   // 58: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
-	36,  // 59: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
-	8,   // 60: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
-	90,  // 61: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
-	8,   // 62: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
-	36,  // 63: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
-	8,   // 64: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
-	8,   // 65: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
-	95,  // 66: strake.wire.UnlinkRequest.remover:type_name -> strake.wire.Remover
-	9,   // 67: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
-	9,   // 68: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
-	8,   // 69: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
-	95,  // 70: strake.wire.RenameRequest.remover:type_name -> strake.wire.Remover
-	9,   // 71: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
-	9,   // 72: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
-	9,   // 73: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
-	9,   // 74: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
-	8,   // 75: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
-	9,   // 76: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
-	36,  // 77: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
-	8,   // 78: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
-	36,  // 79: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
-	36,  // 80: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
-	37,  // 81: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
-	9,   // 82: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
-	37,  // 83: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
-	8,   // 84: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
-	36,  // 85: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
-	9,   // 86: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
-	37,  // 87: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
-	8,   // 88: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
-	85,  // 89: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
-	107, // 90: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
-	108, // 91: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
-	108, // 92: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
-	85,  // 93: strake.wire.ReportReply.data:type_name -> strake.wire.Data
-	113, // 94: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
-	8,   // 95: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
-	8,   // 96: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
-	8,   // 97: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
-	36,  // 98: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
-	8,   // 99: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
-	36,  // 100: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
-	8,   // 101: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
-	36,  // 102: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
-	8,   // 103: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
-	36,  // 104: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	179, // 105: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	130, // 106: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
-	8,   // 107: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
-	1,   // 108: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
-	135, // 109: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
-	136, // 110: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	136, // 111: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	136, // 112: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	136, // 113: strake.wire.ReserveRequest.object:type_name -> strake.wire.Object
-	136, // 114: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	136, // 115: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	136, // 116: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	136, // 117: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	136, // 118: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	136, // 119: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	152, // 120: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
-	136, // 121: strake.wire.ListedObject.object:type_name -> strake.wire.Object
-	153, // 122: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
-	180, // 123: strake.wire.Placement.parity:type_name -> strake.wire.Placement.Parity
-	2,   // 124: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
-	136, // 125: strake.wire.HealRequest.object:type_name -> strake.wire.Object
-	153, // 126: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
-	163, // 127: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
-	157, // 128: strake.wire.HealRequest.history:type_name -> strake.wire.HistoryRequest
-	156, // 129: strake.wire.HealRequest.terms:type_name -> strake.wire.Term
-	136, // 130: strake.wire.HealRequest.dismissed:type_name -> strake.wire.Object
-	163, // 131: strake.wire.Term.source:type_name -> strake.wire.FetchSource
-	3,   // 132: strake.wire.HistoryRequest.verb:type_name -> strake.wire.HistoryRequest.Verb
-	158, // 133: strake.wire.HistoryRequest.versions:type_name -> strake.wire.ObjectVersion
-	4,   // 134: strake.wire.SnapshotRequest.verb:type_name -> strake.wire.SnapshotRequest.Verb
-	181, // 135: strake.wire.SnapshotRequest.cuts:type_name -> strake.wire.SnapshotRequest.Cut
-	8,   // 136: strake.wire.SnapshotDiffRequest.caller:type_name -> strake.wire.Caller
-	136, // 137: strake.wire.FetchSource.object:type_name -> strake.wire.Object
-	165, // 138: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	136, // 139: strake.wire.HealReply.offer:type_name -> strake.wire.Object
-	158, // 140: strake.wire.HealReply.versions:type_name -> strake.wire.ObjectVersion
-	136, // 141: strake.wire.HealReply.damaged_history:type_name -> strake.wire.Object
-	8,   // 142: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	170, // 143: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	8,   // 144: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	173, // 145: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	9,   // 146: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	5,   // 147: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
-	136, // 148: strake.wire.SnapshotRequest.Cut.owners:type_name -> strake.wire.Object
-	149, // [149:149] is the sub-list for method output_type
-	149, // [149:149] is the sub-list for method input_type
-	149, // [149:149] is the sub-list for extension type_name
-	149, // [149:149] is the sub-list for extension extendee
-	0,   // [0:149] is the sub-list for field type_name
+	87,  // 56: strake.wire.EntryReply.writers:type_name -> strake.wire.Writer
+	8,   // 57: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
+	36,  // 58: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
+	8,   // 59: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
+	36,  // 60: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
+	8,   // 61: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
+	91,  // 62: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
+	8,   // 63: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
+	36,  // 64: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
+	8,   // 65: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
+	8,   // 66: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
+	96,  // 67: strake.wire.UnlinkRequest.remover:type_name -> strake.wire.Remover
+	9,   // 68: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
+	9,   // 69: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
+	8,   // 70: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
+	96,  // 71: strake.wire.RenameRequest.remover:type_name -> strake.wire.Remover
+	9,   // 72: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
+	9,   // 73: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
+	9,   // 74: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
+	9,   // 75: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
+	8,   // 76: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
+	9,   // 77: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
+	36,  // 78: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
+	8,   // 79: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
+	36,  // 80: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
+	36,  // 81: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
+	37,  // 82: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
+	9,   // 83: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
+	37,  // 84: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
+	8,   // 85: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
+	36,  // 86: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
+	9,   // 87: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
+	37,  // 88: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
+	8,   // 89: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
+	85,  // 90: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
+	108, // 91: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
+	109, // 92: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
+	109, // 93: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
+	85,  // 94: strake.wire.ReportReply.data:type_name -> strake.wire.Data
+	114, // 95: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
+	8,   // 96: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
+	8,   // 97: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
+	8,   // 98: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
+	36,  // 99: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
+	8,   // 100: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
+	36,  // 101: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
+	8,   // 102: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
+	36,  // 103: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
+	8,   // 104: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
+	36,  // 105: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
+	182, // 106: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	131, // 107: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
+	8,   // 108: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
+	1,   // 109: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
+	136, // 110: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
+	137, // 111: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	137, // 112: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	137, // 113: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	137, // 114: strake.wire.ReserveRequest.object:type_name -> strake.wire.Object
+	137, // 115: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	137, // 116: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	137, // 117: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	137, // 118: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	137, // 119: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	137, // 120: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	153, // 121: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
+	137, // 122: strake.wire.ListedObject.object:type_name -> strake.wire.Object
+	154, // 123: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
+	183, // 124: strake.wire.Placement.parity:type_name -> strake.wire.Placement.Parity
+	2,   // 125: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
+	137, // 126: strake.wire.HealRequest.object:type_name -> strake.wire.Object
+	154, // 127: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
+	164, // 128: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
+	158, // 129: strake.wire.HealRequest.history:type_name -> strake.wire.HistoryRequest
+	157, // 130: strake.wire.HealRequest.terms:type_name -> strake.wire.Term
+	137, // 131: strake.wire.HealRequest.dismissed:type_name -> strake.wire.Object
+	164, // 132: strake.wire.Term.source:type_name -> strake.wire.FetchSource
+	3,   // 133: strake.wire.HistoryRequest.verb:type_name -> strake.wire.HistoryRequest.Verb
+	159, // 134: strake.wire.HistoryRequest.versions:type_name -> strake.wire.ObjectVersion
+	4,   // 135: strake.wire.SnapshotRequest.verb:type_name -> strake.wire.SnapshotRequest.Verb
+	184, // 136: strake.wire.SnapshotRequest.cuts:type_name -> strake.wire.SnapshotRequest.Cut
+	8,   // 137: strake.wire.SnapshotDiffRequest.caller:type_name -> strake.wire.Caller
+	137, // 138: strake.wire.FetchSource.object:type_name -> strake.wire.Object
+	166, // 139: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	137, // 140: strake.wire.HealReply.offer:type_name -> strake.wire.Object
+	159, // 141: strake.wire.HealReply.versions:type_name -> strake.wire.ObjectVersion
+	137, // 142: strake.wire.HealReply.damaged_history:type_name -> strake.wire.Object
+	8,   // 143: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	171, // 144: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	8,   // 145: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	174, // 146: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	9,   // 147: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	5,   // 148: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
+	137, // 149: strake.wire.SnapshotRequest.Cut.owners:type_name -> strake.wire.Object
+	150, // [150:150] is the sub-list for method output_type
+	150, // [150:150] is the sub-list for method input_type
+	150, // [150:150] is the sub-list for extension type_name
+	150, // [150:150] is the sub-list for extension extendee
+	0,   // [0:150] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -17813,7 +18027,7 @@ func file_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   176,
+			NumMessages:   179,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

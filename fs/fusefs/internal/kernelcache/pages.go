@@ -23,6 +23,7 @@ type Pages struct {
 // File is an open file. Its methods are those of client.Handle.
 type File interface {
 	Alone() bool
+	SoleWriter() bool
 	HasPagedReaders() bool
 	Paged() bool
 	Reachable() bool
@@ -202,7 +203,7 @@ func (p *Pages) awaitTurn(ctx Request, h File, in *fuse.WriteIn, w *writing) err
 // admitWrite refuses a WRITE that an expired wait has made unsafe, and gives an append that the kernel splits its lock.
 func (p *Pages) admitWrite(h File, in *fuse.WriteIn, w *WritePlan) error {
 	if w.Mapped {
-		if !p.sizes.isLate(in.NodeId, extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)}) || h.Alone() {
+		if !p.sizes.isLate(in.NodeId, extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)}) || h.SoleWriter() {
 			return nil
 		}
 		err := p.refuse("a truncate has held these mapped pages back while another client could write there: msync before truncating")

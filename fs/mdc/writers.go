@@ -1,0 +1,41 @@
+package mdc
+
+import (
+	"context"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+// Resume makes this client an active writer of a file again after it has stepped down. It waits until the other clients have given up the file's size.
+// Precondition: the MDT has wire.FeatureStepDown, and the caller has no lock of the MDT pinned.
+func (m *MDC) Resume(ctx context.Context, f fid.FID) error {
+	_, err := m.call(ctx, wire.OpResume, &wirepb.WriterRequest{Seq: uint64(f.Seq), Oid: f.OID}, nil, nil)
+	return err
+}
+
+// GetattrAfterStepDown is Getattr, before which the MDT asks the file's other writers to step down.
+func (m *MDC) GetattrAfterStepDown(ctx context.Context, f fid.FID, out *Entry) error {
+	q := wirepb.GetattrRequestFromVTPool()
+	defer q.ReturnToVTPool()
+	q.Caller = caller(new(Caller))
+	q.Seq, q.Oid = uint64(f.Seq), f.OID
+	q.Want = m.want(out.Want)
+	q.AskWriters = true
+	return m.entry(ctx, wire.OpGetattr, q, out)
+}
+
+// Writers asks the other writers of a file to step down, and names some of those that have it open. count is the number of all.
+// An MDT without wire.FeatureStepDown names none.
+func (m *MDC) Writers(ctx context.Context, c *Caller, f fid.FID) (some []*wirepb.Writer, count uint32, err error) {
+	q := wirepb.GetattrRequestFromVTPool()
+	defer q.ReturnToVTPool()
+	q.Caller = caller(c)
+	q.Seq, q.Oid = uint64(f.Seq), f.OID
+	q.AskWriters = true
+	q.ListWriters = true
+	var reply wirepb.EntryReply
+	_, err = m.call(ctx, wire.OpGetattr, q, &reply, nil)
+	return reply.Writers, reply.WriterCount, err
+}
