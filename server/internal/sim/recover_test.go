@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -311,7 +312,7 @@ func (r *run) findLosses() losses {
 		i := r.model.Live[at]
 		if !r.checkIfReadable(m, at, i) {
 			found.unreadable[i.ID] = true
-		} else if i.Trust != model.Unspecified {
+		} else if i.Trust != model.Unspecified && !r.hasRefusedObject(m, i) {
 			continue
 		}
 		found.live = append(found.live, at)
@@ -330,6 +331,17 @@ func (r *run) findLosses() losses {
 		}
 	}
 	return found
+}
+
+// hasRefusedObject reports whether a readable file of one copy has an outdated object behind its end, so that it cannot grow.
+func (r *run) hasRefusedObject(m *mount, i *model.Inode) bool {
+	if i.Survives > 0 || len(r.hostsWith(rolledBack)) == 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(background, interruptAfter)
+	defer cancel()
+	_, err := m.files.GetVirtual(ctx, as(rootID), r.fidOf(i), virtual.VersionNow, nil)
+	return err != nil
 }
 
 // removeLosses checks that the lists of damaged files are exact, and removes what is lost.
