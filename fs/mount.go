@@ -38,6 +38,8 @@ type Options struct {
 	WriteBack bool
 	// MaxEagerOSTs is the first value of the parameter max_eager_osts; nil is the default.
 	MaxEagerOSTs *int
+	// MaxReadAhead bounds the bytes that are read ahead of one open file; nil leaves that to the parameters.
+	MaxReadAhead *int64
 	// Fileset is the folder that becomes the mount's root, "" or "/" for the file system's.
 	Fileset string
 	// Timeout bounds the wait for the MGS and the MDT at the start.
@@ -100,7 +102,7 @@ func (o *Options) sessionOptions(name string) session.Options {
 		Network: o.Network, MGS: o.MGS, FSName: o.FSName, Name: name, PID: o.PID, Number: o.Number, Version: o.Version,
 		ReadOnly: o.Kernel.ReadOnly, Sync: o.Kernel.Sync, DirSync: o.Kernel.DirSync,
 		Atime: o.Atime, NoDirAtime: o.NoDirAtime, LargeTables: o.LargeTables, WriteBack: o.WriteBack,
-		Timeout: o.Timeout, RetryLimit: o.RetryLimit, SavePath: o.SavePath, MaxEagerOSTs: o.MaxEagerOSTs,
+		Timeout: o.Timeout, RetryLimit: o.RetryLimit, SavePath: o.SavePath, MaxEagerOSTs: o.MaxEagerOSTs, MaxReadAhead: o.MaxReadAhead,
 		Cache: o.Cache, Budget: o.Budget, Answer: o.Answer, Log: o.Log, Stats: o.Stats,
 	}
 }

@@ -12,10 +12,20 @@ import (
 // This file decides, at the open, whether a handle's calls go through the kernel's page cache.
 
 // Growing reports whether others may be writing a file that was opened to be read.
+//
+// Deprecated: OtherWriters tells idle writers from active ones.
 func (h *Handle) Growing() bool { return !h.write && !h.Alone() }
 
-// OtherWriters is what the other clients could do to the file when it was opened. It is never wire.WritersUnknown.
-func (h *Handle) OtherWriters() wire.Writers { return h.others }
+// OtherWriters is the most that another client could do to the file when it was opened.
+func (h *Handle) OtherWriters() kernelcache.Writer {
+	switch h.others {
+	case wire.WritersNone:
+		return kernelcache.NoWriter
+	case wire.WritersIdle:
+		return kernelcache.IdleWriter
+	}
+	return kernelcache.ActiveWriter
+}
 
 // meetWriters takes what the reply to an open has stated of the other writers, and returns it. For an MDT that states nothing the lock on
 // the size tells. writes says that the open is for writing.
@@ -52,6 +62,18 @@ func (h *Handle) SetBypassReason(reason kernelcache.BypassReason) {
 	h.reason = reason
 	if reason != kernelcache.NotBypassed {
 		h.in.uncached[reason]++
+	}
+}
+
+// InheritBypass is SetBypassReason for a handle that an earlier process has opened.
+func (h *Handle) InheritBypass() {
+	switch {
+	case h.direct:
+		h.SetBypassReason(kernelcache.BypassDirect)
+	case h.append:
+		h.SetBypassReason(kernelcache.BypassAppend)
+	default:
+		h.SetBypassReason(kernelcache.BypassInherited)
 	}
 }
 

@@ -63,6 +63,8 @@ type Options struct {
 	MayResume func() bool
 	// Trusted reports whether the MDT takes this client's ids and capabilities as they are. nil: it may not.
 	Trusted func() bool
+	// MaxReadAhead bounds the bytes that are read ahead of one open file, whatever the parameters say. nil leaves that to them.
+	MaxReadAhead *int64
 	// NamesMax bounds the names that are remembered to answer lookups of absent ones.
 	NamesMax int
 	// Info describes the mount for the tools; nil tells nothing.
@@ -146,7 +148,7 @@ func newClient(o Options, mdts *lmv.Table) *Client {
 	})
 	c.openAhead.init(c, cmp.Or(o.Stats, stats.NewRegistry()), o.StatsPrefix)
 	c.ahead.init(c)
-	c.params.begin(o.Cache, o.Data)
+	c.params.begin(o.Cache, o.Data, o.MaxReadAhead)
 	c.entries.New = func() any { return new(mdc.Entry) }
 	c.dirBuffers.New = func() any { return new([dirBuffer]byte) }
 	c.retire.init()

@@ -27,6 +27,20 @@ type Deferrer interface {
 	Silent()
 }
 
+// ListingDeferrer is a Deferrer that gives listings the attributes of the inodes that it holds.
+type ListingDeferrer interface {
+	// Listed fills a for an entry of a listing that goes to the kernel, and reports whether it holds the inode.
+	Listed(f fid.FID, a *attr.Attr) bool
+}
+
+// listedAttr gives the attributes of a listing's entry without a request, and reports whether it can.
+func (c *Client) listedAttr(f fid.FID, a *attr.Attr) bool {
+	if d, ok := c.deferrer().(ListingDeferrer); ok && d.Listed(f, a) {
+		return true
+	}
+	return c.cachedAttr(f, a)
+}
+
 // noDeferrer is the Deferrer of a mount without write-back.
 type noDeferrer struct{}
 
@@ -71,7 +85,7 @@ func (c *Client) TakeBack(f fid.FID, at Entry, told Told) {
 		k.DropEntries(f, []Entry{at}, true)
 	}
 	if k != nil && told.Attr {
-		k.DropAttr(f, false) // No listing has its attributes.
+		k.DropAttr(f, true) // A listing with its attributes may be on its way.
 	}
 }
 
@@ -138,12 +152,24 @@ func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags ui
 
 // ServeDeferred prepares the handle of a new, unnamed inode for a file that the kernel has open already, past its page cache. who has opened it.
 func (h *Handle) ServeDeferred(who *mdc.Caller) {
+	h.openedBy(who)
+	h.AvoidPages()
+	h.SparePages()
+}
+
+// ServeDeferredPages is ServeDeferred for a file that is written through the page cache, with these flags of open(2).
+// Precondition: the kernel has read no page of it, and the bytes so far are written through the handle next.
+func (h *Handle) ServeDeferredPages(ctx context.Context, who *mdc.Caller, flags uint32) {
+	h.openedBy(who)
+	h.in.followed.Store(true)
+	h.UsePages(ctx, flags)
+}
+
+func (h *Handle) openedBy(who *mdc.Caller) {
 	h.setOpener(who.UID, who.Job)
 	h.in.file.SetJob(who.Job)
 	h.in.file.SetUser(who.UID)
 	h.in.file.SetGroup(who.GID)
-	h.AvoidPages()
-	h.SparePages()
 }
 
 // UpdateAttr brings the size, blocks and times in a up to date with this mount's writes.

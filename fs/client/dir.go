@@ -73,7 +73,7 @@ func (c *Client) OpenDir(ctx context.Context, who *mdc.Caller, f fid.FID, flags 
 	if e.Attr.FID == f {
 		c.meta.Keep(&k, e, metacache.Entry{})
 	}
-	d := &Dir{c: c, f: f, who: *who, handle: e.Handle, sizes: new(listing), held: c.meta.Names.Knows(f.Ino())}
+	d := &Dir{c: c, f: f, who: *who, handle: e.Handle, sizes: new(listing), held: c.meta.Names.Knows(f.Ino()) || c.deferrer().Holds(f)}
 	d.opened, d.atime = e.Attr, c.atimePolicy(&e.Attr, flags)
 	d.who.Groups = append([]uint32(nil), who.Groups...)
 	return d, nil
@@ -133,7 +133,7 @@ func (d *Dir) readLocked(ctx context.Context, cookie uint64, plus bool, fn func(
 		}
 		fresh := d.c.meta.Listed(&d.ent, since)
 		tell := plus && (given < alwaysTold || !fresh)
-		whole := tell && d.c.cachedAttr(d.ent.FID, &d.ent.Attr)
+		whole := tell && d.c.listedAttr(d.ent.FID, &d.ent.Attr)
 		if !fn(&d.ent, whole) {
 			return nil
 		}

@@ -6,13 +6,15 @@
 //   - inode: the client's record of a file that has a handle, data not written yet, or a report not answered yet. Other
 //     files need none: their number is their FID.
 //   - writer: this client, for a file, from its first open for writing (or truncate) until it has reported that
-//     nothing is left to write.
+//     nothing is left to write. An idle one has promised not to change the size without notice (stepdown.go).
 //   - known: of a writer or reader: it knows the size better than the MDT, or as well, and the Update lock keeps others from
 //     changing it.
 //   - Open ahead: to fetch the cached opens of the files that a task is about to read (openahead.go).
 //   - eviction epoch: the time between two evictions by an MDT. A handle belongs to one.
 //   - statahead: to ask the OSTs for sizes of listed files that other clients write, ahead of the stats that follow. Lookahead: to list a folder
 //     in which many names are looked up one by one.
+//
+// The size, the times, the last close and the role as a writer each have a type: fileSize, fileTimes, closing and writerRole.
 //
 // Invariant: Revoke waits for no request to a server and for no request of an application, but where it gives back the LAYOUT lock of a file that
 // has bytes without objects, or objects that may be replaced: then it waits for calls on that file's data, which wait for no lock of the MDT but

@@ -58,7 +58,9 @@ type Handle struct {
 	reader lov.Reader
 	// bytesRead counts what its reads have got from this client.
 	bytesRead atomic.Uint64
-	stream    stream
+	// fillKind is the FillKind of its first scattered read whose reader was seen.
+	fillKind atomic.Uint32
+	stream   stream
 
 	writers writerThreads
 	cached  cachedReads
@@ -107,7 +109,8 @@ func (h *Handle) Read(ctx context.Context, b []byte, off uint64) (int, error) {
 	}
 	h.in.filled.Store(true)
 	h.usesPages()
-	n, err := h.in.file.ReadPages(ctx, b, off, lov.How{Sole: h.sharesMappings(), Reader: &h.reader})
+	keep := h.reason != kernelcache.NotBypassed // Each mmap(2) of such a handle drops the file's pages: see fuse_file_mmap in Linux.
+	n, err := h.in.file.ReadPages(ctx, b, off, lov.How{Sole: h.sharesMappings(), Keep: keep, Reader: &h.reader})
 	if err == nil {
 		h.bytesRead.Add(uint64(n))
 		h.noteRead()
@@ -122,10 +125,15 @@ func (h *Handle) WaitWithPages(pages extent.Extent, wait func()) {
 
 // ReadPast is Read for bytes that fill no page of the kernel's: they go past its cache.
 func (h *Handle) ReadPast(ctx context.Context, b []byte, off uint64) (int, error) {
+	return h.readPast(ctx, b, off, h.reason != kernelcache.NotBypassed)
+}
+
+// readPast is ReadPast. keep leaves the bytes in this client's memory, for a handle that has no pages of the kernel's.
+func (h *Handle) readPast(ctx context.Context, b []byte, off uint64, keep bool) (int, error) {
 	if err := h.alive(ctx); err != nil {
 		return 0, err
 	}
-	n, err := h.in.file.Read(ctx, b, off, &lov.How{Direct: h.direct, Reader: &h.reader})
+	n, err := h.in.file.Read(ctx, b, off, &lov.How{Direct: h.direct, Keep: keep, Reader: &h.reader})
 	if err == nil {
 		h.bytesRead.Add(uint64(n))
 		h.noteRead()
@@ -374,7 +382,7 @@ func (h *Handle) CopyTo(ctx context.Context, who *mdc.Caller, dst *Handle, from,
 	buf := make([]byte, min(n, step))
 	var done uint64
 	for done < n {
-		got, err := h.ReadPast(ctx, buf[:min(n-done, step)], from+done)
+		got, err := h.readPast(ctx, buf[:min(n-done, step)], from+done, false)
 		if err == nil && got > 0 {
 			if got, err = dst.Write(ctx, &Write{Data: [][]byte{buf[:got]}, Offset: to + done, Thread: who.PID, HasFlags: true, Direct: dst.direct, Exempt: who.Can(attr.CapsQuota)}); got > 0 {
 				done += uint64(got)

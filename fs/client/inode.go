@@ -63,6 +63,8 @@ type inode struct {
 	joins joins
 	// uncached counts the handles that go past the kernel's pages, by their reason. guarded by mu
 	uncached [kernelcache.BypassReasons]int32
+	// aroundFaults is the sum of ReadUse.Around.
+	aroundFaults atomic.Uint64
 	// renewed is when its LAYOUT lock last went unused. guarded by mu
 	renewed time.Time
 	// caps is what is known of the file's capabilities; capsChanges counts how often that was given up. guarded by mu

@@ -26,12 +26,13 @@ func (j *joins) remove(epoch uint32) {
 	}
 }
 
+func (j *joins) needWriteLocks() bool { return j.open > 0 && j.total != j.ended }
+
 // sharesMappings reports whether the pages that a handle reads need write locks.
 func (h *Handle) sharesMappings() bool {
 	h.in.mu.Lock()
 	defer h.in.mu.Unlock()
-	j := &h.in.joins
-	return j.open > 0 && h.epoch <= j.epoch && j.total != j.ended
+	return h.in.joins.needWriteLocks() && h.epoch <= h.in.joins.epoch
 }
 
 // joinsSoFar comes before a request whose reply may show that the file has no other writer.

@@ -46,7 +46,13 @@ func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 		return false
 	}
 	in.followed.Store(true)
+	h.c.meta.NoteReopen(in.fid)
 	return true
+}
+
+// pagesUsed implements osc.PagesUsed. The kernel reports no hit, so each open that has kept the pages counts as one, until its close.
+func (c *Client) pagesUsed(f fid.FID, age time.Duration) bool {
+	return c.IsOpen(f) || c.meta.ReopenedWithin(f, age)
 }
 
 // ReadsPages reports whether a file is open for reads through the kernel's pages, and if so, whether no other client can change its size.

@@ -131,3 +131,17 @@ func (h *Handle) Sole() bool {
 	defer h.in.mu.Unlock()
 	return h.in.handles == 1
 }
+
+// ShowGrowthOfReads calls show, which gives the kernel the file's size and reports whether it has, unless all bytes that were read so far are
+// older than the size that it has shown last.
+func (h *Handle) ShowGrowthOfReads(show func() bool) {
+	file := h.in.file
+	if !file.ReadsHaveNews() {
+		h.in.relearnSoon()
+		return
+	}
+	mark := file.MarkSize()
+	if show() {
+		file.SizeShown(mark)
+	}
+}

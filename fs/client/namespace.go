@@ -50,7 +50,11 @@ func (c *Client) askEntry(ctx context.Context, who *mdc.Caller, parent fid.FID, 
 	at := metacache.Entry{Parent: parent, Name: entry}
 	before, _ := c.meta.LastSeen(at)
 	k, o := c.meta.Begin(before, e), c.ahead.lookup(parent.Ino(), entry)
+	dir := c.meta.BeginLookup(parent)
 	if err := c.mdts.Of(parent).MDC.Lookup(ctx, who, parent, entry, e); err != nil {
+		if status.Of(err) == status.NotExist {
+			c.meta.KeepAbsent(&dir, at)
+		}
 		if errors.Is(err, mdc.ErrDamagedInode) {
 			*a = e.Attr
 		}
@@ -96,14 +100,16 @@ func (c *Client) Make(ctx context.Context, who *mdc.Caller, parent fid.FID, entr
 	}
 	e := c.entry()
 	defer c.putEntry(e)
-	c.meta.Names.Add(parent.Ino(), entry)
+	named := metacache.Entry{Parent: parent, Name: entry}
+	c.meta.WillName(named)
+	defer c.meta.ForgetAbsent(named)
 	k, pk := c.meta.Begin(fid.FID{}, e), c.meta.BeginEntries(parent)
 	if err := c.mdts.Of(parent).MDC.Create(ctx, who, parent, entry, what, e); err != nil {
 		return err
 	}
 	c.meta.EntriesChanged(&pk, parent, &e.Parent, e.Transno)
 	c.deferrer().Entered(e.Parent, entry, 1)
-	c.meta.KeepChange(&k, e, metacache.Entry{Parent: parent, Name: entry})
+	c.meta.KeepChange(&k, e, named)
 	*a = e.Attr
 	switch {
 	case a.IsDir() && e.Bits&ldlm.Update != 0:
@@ -145,7 +151,9 @@ func (c *Client) Link(ctx context.Context, who *mdc.Caller, f, parent fid.FID, e
 	}
 	e := c.entry()
 	defer c.putEntry(e)
-	c.meta.Names.Add(parent.Ino(), entry)
+	named := metacache.Entry{Parent: parent, Name: entry}
+	c.meta.WillName(named)
+	defer c.meta.ForgetAbsent(named)
 	in := c.find(f.Ino())
 	if in != nil {
 		defer c.put(in)
@@ -157,7 +165,7 @@ func (c *Client) Link(ctx context.Context, who *mdc.Caller, f, parent fid.FID, e
 	}
 	c.meta.EntriesChanged(&pk, parent, &e.Parent, e.Transno)
 	c.deferrer().Entered(e.Parent, entry, 1)
-	c.meta.KeepChange(&k, e, metacache.Entry{Parent: parent, Name: entry})
+	c.meta.KeepChange(&k, e, named)
 	err := c.fill(ctx, e, in, a)
 	if err != nil && !errors.Is(err, ErrSizeUnknown) {
 		return err
@@ -253,9 +261,11 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 	if r.Flags&^(RenameNoReplace|RenameExchange|RenameWhiteout) != 0 {
 		return status.Invalid
 	}
-	c.meta.Names.Add(r.To.Ino(), r.ToName)
+	named := metacache.Entry{Parent: r.To, Name: r.ToName}
+	c.meta.WillName(named)
+	defer c.meta.ForgetAbsent(named)
 	moved := c.meta.Hide(metacache.Entry{Parent: r.From, Name: r.FromName})
-	target := c.meta.Hide(metacache.Entry{Parent: r.To, Name: r.ToName})
+	target := c.meta.Hide(named)
 	from, to := c.meta.BeginEntries(r.From), c.meta.BeginEntries(r.To)
 	c.renames.Add(1)
 	defer c.renamed()

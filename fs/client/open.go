@@ -113,7 +113,9 @@ func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	defer c.putEntry(e)
 	mdt := c.mdts.Of(parent)
 	epoch, stepDowns := mdt.Epoch(), c.stepDowns.Load()
-	c.meta.Names.Add(parent.Ino(), entry)
+	named := metacache.Entry{Parent: parent, Name: entry}
+	c.meta.WillName(named)
+	defer c.meta.ForgetAbsent(named)
 	k, pk := c.meta.Begin(fid.FID{}, e), c.meta.BeginEntries(parent)
 	k.Writer = writable(what.Flags)
 	e.Want |= ldlm.DOM
@@ -124,7 +126,7 @@ func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 		c.meta.EntriesChanged(&pk, parent, &e.Parent, e.Transno)
 		c.deferrer().Entered(e.Parent, entry, 1)
 	}
-	c.meta.KeepChange(&k, e, metacache.Entry{Parent: parent, Name: entry})
+	c.meta.KeepChange(&k, e, named)
 	o := opening{flags: what.Flags, epoch: epoch, thread: who.PID, job: who.Job, uid: who.UID, gid: who.GID, next: c.meta.NextUse(parent)}
 	in := c.get(e.Attr.FID)
 	in.holdWriter()

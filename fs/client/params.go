@@ -27,12 +27,16 @@ type params struct {
 	streamCached atomic.Int64
 
 	mu    sync.Mutex
-	ahead lov.ReadAhead // as data was told; guarded by mu
+	ahead lov.ReadAhead // as the parameters have it; guarded by mu
+	// perFileMost is Options.MaxReadAhead. follower is told of each new limit for one file, and may be nil. guarded by mu
+	perFileMost *int64
+	follower    func(perFile int64)
 }
 
 // begin sets what the parameters begin with.
-func (p *params) begin(cache *osc.Cache, data *lov.Set) {
+func (p *params) begin(cache *osc.Cache, data *lov.Set, perFileMost *int64) {
 	p.cache, p.data = cache, data
+	p.perFileMost = perFileMost
 	p.streamCached.Store(defaultStreamCached)
 	if cache == nil || data == nil {
 		return
@@ -40,7 +44,39 @@ func (p *params) begin(cache *osc.Cache, data *lov.Set) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.ahead = lov.ReadAhead{Max: cache.Limit() / aheadPart, PerFile: cache.Limit() / (aheadPart * aheadPart)}
-	data.SetReadAhead(p.ahead)
+	p.applyAheadLocked()
+}
+
+// limitsLocked are the limits of read-ahead that hold: those of the parameters, within the mount's option.
+func (p *params) limitsLocked() lov.ReadAhead {
+	l := p.ahead
+	if p.cache == nil || p.data == nil { // Only the kernel reads ahead.
+		l.PerFile = math.MaxInt64
+	}
+	if p.perFileMost != nil {
+		l.PerFile = min(l.PerFile, *p.perFileMost)
+	}
+	return l
+}
+
+func (p *params) applyAheadLocked() {
+	l := p.limitsLocked()
+	p.data.SetReadAhead(l)
+	if p.follower != nil {
+		p.follower(l.PerFile)
+	}
+}
+
+// ReadAheadPerFile is how many bytes may be read ahead of one open file.
+func (c *Client) ReadAheadPerFile() int64 { return c.params.limits().PerFile }
+
+// FollowReadAhead calls follower with ReadAheadPerFile, now and after each change. It must not call the client.
+func (c *Client) FollowReadAhead(follower func(perFile int64)) {
+	p := &c.params
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.follower = follower
+	follower(p.limitsLocked().PerFile)
 }
 
 // register enters the parameters below at.
@@ -64,11 +100,11 @@ func (p *params) register(reg *stats.Registry, at string) {
 		most       func(l *lov.ReadAhead) int64
 		set        func(l *lov.ReadAhead, n int64)
 	}{
-		{"max_read_ahead_mb", "Data in MiB that is read ahead and not read yet, in all files; 0 reads nothing ahead.",
+		{"max_read_ahead_mb", "Data in MiB that is read ahead, or kept for handles that bypass the page cache, in all files; 0 reads nothing ahead.",
 			func(l *lov.ReadAhead) int64 { return min(l.Max, p.cache.Limit()) },
 			func(*lov.ReadAhead) int64 { return p.cache.Limit() },
 			func(l *lov.ReadAhead, n int64) { l.Max, l.PerFile = n, min(l.PerFile, n) }},
-		{"max_read_ahead_per_file_mb", "The same of one open file, at most max_read_ahead_mb.",
+		{"max_read_ahead_per_file_mb", "Data in MiB that is read ahead of one open file, by the kernel too, at most max_read_ahead_mb.",
 			func(l *lov.ReadAhead) int64 { return min(l.PerFile, p.cache.Limit()) },
 			func(l *lov.ReadAhead) int64 { return l.Max },
 			func(l *lov.ReadAhead, n int64) { l.PerFile = n }},
@@ -86,7 +122,7 @@ func (p *params) register(reg *stats.Registry, at string) {
 func (p *params) limits() lov.ReadAhead {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.ahead
+	return p.limitsLocked()
 }
 
 // setAhead changes a limit of read-ahead, to most at most.
@@ -98,7 +134,7 @@ func (p *params) setAhead(name, text string, most func(l *lov.ReadAhead) int64, 
 		return fmt.Errorf("client: %s is a number from 0 to %s, not %q", name, megabytes(top), text)
 	}
 	set(&p.ahead, n)
-	p.data.SetReadAhead(p.ahead)
+	p.applyAheadLocked()
 	return nil
 }
 

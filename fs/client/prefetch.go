@@ -67,7 +67,7 @@ type prefetcher struct {
 
 // isMedium reports whether a file of this size is worth reading ahead, and may be.
 func (p *prefetcher) isMedium(size uint64) bool {
-	return size > aheadFileBytes && size <= uint64(p.limits().PerFile)
+	return size > aheadFileBytes && size <= uint64(p.limits().PerFile) && p.limits().Max > 0
 }
 
 // describe returns nil unless a reply is that for a medium file that nobody writes.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/internal/lmv"
@@ -39,6 +40,7 @@ func (c *Client) SetKernel(k Kernel) {
 	c.kernel.Store(&kernelRef{k})
 	c.meta.SetKernel(metaKernel{k})
 	c.data.SetPages(k)
+	c.data.SetPagesUsed(c.pagesUsed)
 }
 
 // Owner is what lies under the locks of the MDT: it implements lockcache.Owner for a client that is made after its lock
@@ -82,6 +84,12 @@ func (o *Owner) Revoke(ctx context.Context, r *lockcache.Revocation) {
 	if r.Bits&ldlm.Layout != 0 && !r.Discard {
 		c.relayout(ctx, ino, r.Why)
 	}
+}
+
+// UsedSince implements lockcache.User: the locks of an open file cover its size and its pages, which the kernel uses without a request.
+func (o *Owner) UsedSince(res ldlm.ResID, _ any, _ time.Duration) bool {
+	c := o.c.Load()
+	return c != nil && res.Type == ldlm.TypeInodeBits && c.kernel.Load() != nil && c.IsOpen(res.FID())
 }
 
 // StillOpen implements lockcache.Closer.

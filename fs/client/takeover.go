@@ -198,6 +198,9 @@ func (in *inode) inheritHandle(state *takeover.Handle) *Handle {
 	if state.Joined {
 		h.Join()
 	}
+	if !state.Caches {
+		h.InheritBypass()
+	}
 	if state.ReadsPages {
 		in.pagedReaders.Add(1)
 	}

@@ -63,6 +63,8 @@ func (c *Client) GetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 		return append(dst, "true"...), c.syncAll(ctx)
 	case virtual.Som:
 		return c.sizeOnMDT(ctx, who, f, dst)
+	case virtual.Why:
+		return c.why(ctx, who, f, dst)
 	case virtual.Pools:
 		return c.admin.poolNames(ctx, dst)
 	}

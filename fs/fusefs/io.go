@@ -43,7 +43,7 @@ func (f *FS) read(ctx *requestContext, h *client.Handle, in *fuse.ReadIn, buf []
 	if in.ReadFlags&fuse.READ_LOCKOWNER != 0 { // read(2) past the cache names its owner; who fills pages does not
 		n, err = h.ReadPast(ctx, buf, in.Offset)
 		if err == nil {
-			f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, kernelcache.HoldsNothing)
+			f.cache.Pages.ShowGrowthAfterRead(ctx, cachedFile{h}, in.NodeId, kernelcache.HoldsNothing)
 		}
 	} else {
 		ctx.spare.Store(int(in.Size) > os.Getpagesize()) // Only read-ahead fills several pages.
@@ -52,6 +52,7 @@ func (f *FS) read(ctx *requestContext, h *client.Handle, in *fuse.ReadIn, buf []
 	}
 	if err == nil {
 		f.c.Untold(h.FID()) // for the access time
+		f.countRead(h, in, n)
 	}
 	return n, err
 }

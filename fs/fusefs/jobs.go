@@ -47,6 +47,8 @@ type Jobs struct {
 	mu   sync.Mutex
 	name string              // jobid_name; guarded by mu
 	m    map[uint32]jobEntry // by thread; guarded by mu
+
+	reads jobReads
 }
 
 // jobRule is how jobs are named.

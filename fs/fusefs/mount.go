@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -67,10 +66,6 @@ const (
 	backgroundMax = 512
 	congested     = 48
 )
-
-// readAheadKB is the kernel's read-ahead for the mount, which it caps at 128 KiB by itself: eight requests of the largest
-// size keep several OSTs busy for one sequential reader.
-const readAheadKB = 8 << 10
 
 // Mount is a served mount.
 type Mount struct {
@@ -190,7 +185,6 @@ func Start(o MountOptions) (*Mount, error) {
 		m.keep(&o)
 	}
 	m.serve(&o, nil)
-	m.raiseReadAhead()
 	return m, nil
 }
 
@@ -198,6 +192,7 @@ func Start(o MountOptions) (*Mount, error) {
 func (m *Mount) serve(o *MountOptions, held []*heldRequest) {
 	m.fs.requests.turns = &m.server.turns
 	o.Client.SetKernel(m.fs)
+	o.Client.FollowReadAhead(m.setReadAhead)
 	m.fs.cache.Start()
 	m.server.serveHeld(held)
 	go func() {
@@ -215,9 +210,9 @@ func serverOptions(o *MountOptions) *fuse.MountOptions {
 		MaxWrite: maxWrite, MaxBackground: backgroundMax, CongestionThreshold: congested, Name: "strake", FsName: o.Source,
 		EnableAcl: o.ACL, EnableSymlinkCaching: true, ExplicitDataCacheControl: true,
 		ExtraCapabilities: extra | initHasSyncfs, DisableSplice: true, EnableLocks: o.Flock != LocalFlock,
-		IDMappedMount: o.idmapped,
-		Logger:        slog.NewLogLogger(o.Log.Handler(), slog.LevelWarn),
-		PanicHandler:  func(why any) fuse.Status { return logPanic(o.Log, why) },
+		IDMappedMount: o.idmapped, MaxReadAhead: firstKernelWindow(o.Client),
+		Logger:       slog.NewLogLogger(o.Log.Handler(), slog.LevelWarn),
+		PanicHandler: func(why any) fuse.Status { return logPanic(o.Log, why) },
 	}
 }
 
@@ -262,15 +257,6 @@ func mountKernel(fd int, o *MountOptions) error {
 		}
 	}
 	return unix.Mount(o.Source, o.Dir, mounttab.Strake, flags, strings.Join(kernelOptions(fd, o), ","))
-}
-
-// raiseReadAhead lets the kernel read further ahead. It is a matter of speed only: where /sys does not allow it, nothing
-// is lost.
-func (m *Mount) raiseReadAhead() {
-	path := fmt.Sprintf("/sys/class/bdi/%s/read_ahead_kb", m.kernel.Device)
-	if err := os.WriteFile(path, []byte(strconv.Itoa(readAheadKB)), 0); err != nil {
-		m.fs.log.Debug("read-ahead stays at the kernel's default", "err", err)
-	}
 }
 
 // Done is closed when the mount is gone, by Unmount or from outside.

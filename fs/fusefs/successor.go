@@ -124,6 +124,7 @@ func (f *FS) reopen(ctx context.Context, r *ledger.Handle, sizing *client.Sizing
 	if r.Paged {
 		h.UsePages(ctx, flags)
 	} else {
+		h.InheritBypass()
 		h.AvoidPages()
 		h.SparePages()
 	}

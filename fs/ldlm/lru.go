@@ -72,6 +72,36 @@ type LRU struct {
 // server's lock volume, always the longest unused first. It appends no more than cap(to)-len(to). The locks in it are
 // no longer matched.
 func (ns *Namespace) Trim(now time.Duration, p *LRU, to []Cancel) []Cancel {
+	return ns.TrimUnlessUsed(now, p, nil, to)
+}
+
+// UsedSince reports whether what a lock covers has been used without a match within the last age, as by hits in the kernel's cache.
+// No mutex of the namespace is held during the call.
+type UsedSince func(res ResID, data any, age time.Duration) bool
+
+// secondChanceAge is the least age of a lock about which UsedSince is asked. A lock that was spared starts at age 0, so one trim ends even if all are in use.
+const secondChanceAge = time.Second
+
+// spareLocked asks about the oldest lock of a shard, and makes it the newest if it was used. It reports whether the shard has to be looked at again.
+// It gives up the shard's mutex meanwhile.
+func (sh *shard) spareLocked(now time.Duration, used UsedSince) bool {
+	l := sh.unused.head
+	handle, use, res, data, age := l.handle, l.use, l.res.id, l.data, now-l.stamp
+	sh.mu.Unlock()
+	spared := used(res, data, age)
+	sh.mu.Lock()
+	if sh.unused.head != l || l.handle != handle || l.use != use {
+		return true
+	}
+	if spared {
+		sh.unlistLocked(l)
+		sh.listUnusedLocked(l, now)
+	}
+	return spared
+}
+
+// TrimUnlessUsed is Trim, which spares the locks for which used reports true. used may be nil.
+func (ns *Namespace) TrimUnlessUsed(now time.Duration, p *LRU, used UsedSince, to []Cancel) []Cancel {
 	for len(to) < cap(to) {
 		sh := ns.oldest()
 		if sh == nil {
@@ -86,6 +116,10 @@ func (ns *Namespace) Trim(now time.Duration, p *LRU, to []Cancel) []Cancel {
 		unused := ns.unused.Load()
 		age := now - l.stamp
 		goes := p.Max > 0 && unused > int64(p.Max) || p.MaxAge > 0 && age >= p.MaxAge || p.Pool.Exceeds(age, unused)
+		if goes && used != nil && age >= secondChanceAge && sh.spareLocked(now, used) {
+			sh.mu.Unlock()
+			continue
+		}
 		if goes {
 			to = sh.cancelLocked(l, to)
 		}

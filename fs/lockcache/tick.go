@@ -46,17 +46,27 @@ func (c *Cache) run() {
 	}
 }
 
+// User is an Owner whose locks cover something that is used without a match. Such a lock does not age out while that goes on.
+type User interface {
+	// UsedSince is ldlm.UsedSince. It must not wait.
+	UsedSince(res ldlm.ResID, data any, age time.Duration) bool
+}
+
 // trim gives back what the LRU does not want, in a goroutine of which there is one at most. It looks again if it was asked meanwhile: its last look
 // may have come before the lock that was one too many.
 func (c *Cache) trim() {
 	if c.ns.UnusedCount() == 0 || c.trims.Add(1) > 1 {
 		return
 	}
+	var used ldlm.UsedSince
+	if user, ok := c.o.Owner.(User); ok {
+		used = user.UsedSince
+	}
 	c.spawn(func() {
 		for asked := c.trims.Load(); asked > 0; asked = c.trims.Add(-asked) {
 			c.unuse(c.ctx, WhyUnused, func(to []ldlm.Cancel) []ldlm.Cancel {
 				p := c.set.policy()
-				return c.ns.Trim(c.now(), &p, to)
+				return c.ns.TrimUnlessUsed(c.now(), &p, used, to)
 			})
 		}
 	})

@@ -11,7 +11,8 @@ import (
 
 // Append writes data, one piece behind the other, at the end of the file as it is when nobody else can change it, and returns
 // where that was and how many bytes were accepted. It is one with respect to every other call of every client. Otherwise as
-// Write. It locks all objects from start to end.
+// Write. It locks all objects from start to end. Where other clients append too, only those that get bytes are locked for writing: the read
+// locks on the others keep the size still, and stay cached on every client.
 func (f *File) Append(ctx context.Context, data [][]byte, mtime attr.Time, h How) (off uint64, n int, err error) {
 	if err := f.TakeError(); err != nil {
 		return 0, 0, err
@@ -25,16 +26,24 @@ func (f *File) Append(ctx context.Context, data [][]byte, mtime attr.Time, h How
 		w.n += uint64(len(b))
 	}
 	need := extent.Extent{}
-	for short := false; ; {
+	expected := f.Size()
+	for short, guesses := false, 0; ; {
 		if w.v, err = f.use(ctx, need, extent.Extent{}); err != nil {
 			return 0, 0, err
 		}
-		locked := w.v.stripes
-		if short || f.Size() < w.v.prefixEnd {
+		locked, written := w.v.stripes, extent.Extent{End: extent.EOF}
+		if short || expected < w.v.prefixEnd {
 			locked = w.v.objects
+		} else if guesses < endGuesses && !f.truth() {
+			written = extent.Extent{Start: expected, End: expected + w.n}
 		}
-		n, err = w.append(ctx, locked, &need)
+		n, err = w.append(ctx, locked, written, &need)
 		f.done(w.v)
+		if errors.Is(err, errEndMoved) {
+			expected = w.off
+			guesses++
+			continue
+		}
 		if short = errors.Is(err, errShort); short || w.v.finish(ctx, err, extent.Extent{}) && n == 0 {
 			continue
 		}
@@ -47,12 +56,22 @@ func (f *File) Append(ctx context.Context, data [][]byte, mtime attr.Time, h How
 // errShort ends an append that has not locked the prefix, and finds that the file ends there.
 var errShort = errors.New("lov: the file ends in its prefix")
 
-// append locks slots and writes at the end of the file, unless it finds that objects are missing there: then need says where, and otherwise it is empty.
-func (w *writing) append(ctx context.Context, slots []slot, need *extent.Extent) (n int, err error) {
+// errEndMoved ends an append that finds the end of the file on an object which it has locked only for reading.
+var errEndMoved = errors.New("lov: the file ends on another object")
+
+// endGuesses is how often an append guesses where the file ends, before it locks all objects for writing.
+const endGuesses = 2
+
+// append locks slots, those with bytes of written for writing, and writes at the end of the file, unless it finds that objects are missing there: then need says where, and otherwise it is empty.
+func (w *writing) append(ctx context.Context, slots []slot, written extent.Extent, need *extent.Extent) (n int, err error) {
 	*need = extent.Extent{}
 	p := w.v.takePins()
 	defer p.give()
 	p.all(slots)
+	for i := range p.list {
+		sp := &p.list[i]
+		sp.sizeOnly = written.End != extent.EOF && !sp.c.Coded() && sp.extentOf(written).Empty()
+	}
 	if err := p.lock(ctx, askWrite, extent.Extent{}); err != nil {
 		return 0, err
 	}
@@ -82,6 +101,11 @@ func (w *writing) appendUnder(ctx context.Context, p *pins, need *extent.Extent)
 	if f.follow.from != nil && w.v.unwritable(whole) {
 		*need = whole
 		return 0, nil
+	}
+	for i := range p.list {
+		if sp := &p.list[i]; sp.sizeOnly && !sp.extentOf(whole).Empty() {
+			return 0, errEndMoved
+		}
 	}
 	f.changed(w.mtime)
 	if w.pages = whole; w.through { // the kernel does not know where its pages' bytes went

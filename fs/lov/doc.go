@@ -43,7 +43,8 @@
 //
 // # Locks
 //
-// Read: PR on the objects touched. Write: PW on them. Append: PW on all objects from start to end, then the size. Truncate: PW from
+// Read: PR on the objects touched. Write: PW on them. Append: all objects from start to end, PW on those that get bytes and PR on the others, then the size.
+// Truncate: PW from
 // the cut on. Fallocate: PW on its bytes. Seek: PR from there on. A direct call on one object uses a lock that is held, or none:
 // the OST then takes one. So does a call on one contended object, if its caller can be told (How.Uncached).
 //

@@ -32,6 +32,7 @@ type File struct {
 	// locked: the OSTs' objects are used under locks.
 	locked atomic.Bool
 	length length
+	news   news
 	// shortening has the truncates that a report of the size waits for.
 	shortening shortening
 	// sum is the file's blocks of 512 bytes as SetKnown said. They hold until this client changes an object.

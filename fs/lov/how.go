@@ -12,6 +12,8 @@ type How struct {
 	Paged bool
 	// Sole: the pages of such a READ may be stored into, and no other client is to have them meanwhile. It takes write locks.
 	Sole bool
+	// Keep: a read of a handle that bypasses the kernel's pages, whose bytes are worth keeping in this client's memory instead.
+	Keep bool
 	// Mapped: a WRITE of mapped pages. It never waits for a lock that waits for it (osc.Object.Lock), and is not atomic over
 	// a stripe's edge.
 	Mapped bool
@@ -27,6 +29,10 @@ type How struct {
 	// I/O. Calls without a How never do that.
 	Uncached bool
 	told     bool // the caller looks at Uncached
+
+	// keepLimit is what view.readAhead has returned for a read, and grantedAt is pins.grantedAt of it.
+	keepLimit int64
+	grantedAt uint64
 }
 
 // Standing is who writes: an error means that nothing may be written any more, and is the call's. It must not wait.
@@ -37,3 +43,6 @@ const Exempt = osc.Exempt
 
 // SetPages says who drops what the kernel caches of the set's files; nil: nobody has any.
 func (s *Set) SetPages(p osc.Pages) { s.kernel.SetPages(p) }
+
+// SetPagesUsed says who knows whether those pages are in use, so that their locks do not age out.
+func (s *Set) SetPagesUsed(used osc.PagesUsed) { s.kernel.SetPagesUsed(used) }

@@ -72,7 +72,9 @@ func (p *copyPins) unlock() {
 }
 
 // locksAll reports whether a lock in this mode is one on every copy. Nobody writes a settled file, so there one copy is enough.
-func (m *mirror) locksAll(mode ldlm.Mode) bool { return mode == ldlm.PW && m.v.layout.Unsettled }
+func (m *mirror) locksAll(mode ldlm.Mode, sizeOnly bool) bool {
+	return (mode == ldlm.PW || sizeOnly) && m.v.layout.Unsettled
+}
 
 func (m *mirror) tryLock(mode ldlm.Mode, sp *span) bool {
 	if sp.avoid != 0 {
@@ -81,7 +83,7 @@ func (m *mirror) tryLock(mode ldlm.Mode, sp *span) bool {
 	p, ok := m.newPins(sp), false
 	p.lead, ok = m.choose(sp.avoid, sp.e.Start)
 	for i, o := range m.members {
-		if ok && (i == p.lead || m.locksAll(mode)) {
+		if ok && (i == p.lead || m.locksAll(mode, sp.sizeOnly)) {
 			ok = o.found.Load() && !o.Excused() && o.TryLock(mode, sp.e, &p.pins[i])
 			p.locked |= 1 << i
 		}
@@ -97,7 +99,7 @@ func (m *mirror) lock(ctx context.Context, a osc.Ask, sp *span) (err error) {
 	a.Extent = sp.e
 	if sp.avoid != 0 && m.candidates(0)&^sp.avoid == 0 {
 		err = m.lockPiecewise(ctx, a, p)
-	} else if m.locksAll(a.Mode) {
+	} else if m.locksAll(a.Mode, sp.sizeOnly) {
 		err = m.lockAll(ctx, a, p)
 		p.lead, _ = m.choose(sp.avoid, sp.e.Start)
 	} else {

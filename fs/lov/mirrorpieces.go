@@ -16,7 +16,7 @@ import (
 func (m *mirror) lockPiecewise(ctx context.Context, a osc.Ask, p *copyPins) error {
 	p.piecewise = true
 	lock := m.lockReadable
-	if m.locksAll(a.Mode) {
+	if m.locksAll(a.Mode, false) {
 		lock = m.lockAll
 	}
 	if err := lock(ctx, a, p); err != nil {

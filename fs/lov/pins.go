@@ -15,6 +15,16 @@ type span struct {
 	e     extent.Extent // of the object
 	pin   pin
 	avoid copySet // the copies that are not to be read
+	// sizeOnly says that a call which writes other objects only needs this one's size to stand still. It takes a read lock, on each copy.
+	sizeOnly bool
+}
+
+// ask is what the span asks for in a call that asks for a.
+func (sp *span) ask(a osc.Ask) osc.Ask {
+	if sp.sizeOnly {
+		a.Mode = ldlm.PR
+	}
+	return a
 }
 
 // pins is what a call uses of a file, in ascending order of the objects.
@@ -158,7 +168,7 @@ func (p *pins) lockSpans(ctx context.Context, a osc.Ask, held extent.Extent) err
 		}
 	}
 	n := 0
-	for n < len(p.list) && p.list[n].object.tryLock(a.Mode, &p.list[n]) {
+	for n < len(p.list) && p.list[n].object.tryLock(p.list[n].ask(a).Mode, &p.list[n]) {
 		n++
 	}
 	if n == len(p.list) {
@@ -170,13 +180,13 @@ func (p *pins) lockSpans(ctx context.Context, a osc.Ask, held extent.Extent) err
 		defer f.set.kernel.Free(f.fid, held)
 		a.Held = true
 	}
-	if len(stripes)-n >= fetchFrom {
+	if len(stripes)-n >= fetchFrom && countMissing(a, stripes[n:]) >= fetchFrom {
 		p.unlock()
 		fetch(ctx, a, stripes)
 		n = 0
 	}
 	for ; n < len(p.list); n++ {
-		if err := p.list[n].object.lock(ctx, a, &p.list[n]); err != nil {
+		if err := p.list[n].object.lock(ctx, p.list[n].ask(a), &p.list[n]); err != nil {
 			p.unlock()
 			return err
 		}
@@ -184,11 +194,23 @@ func (p *pins) lockSpans(ctx context.Context, a osc.Ask, held extent.Extent) err
 	return nil
 }
 
+// countMissing counts the spans whose locks are not held. It leaves none pinned.
+func countMissing(a osc.Ask, spans []span) (missing int) {
+	for i := range spans {
+		sp := &spans[i]
+		if !sp.object.tryLock(sp.ask(a).Mode, sp) {
+			missing++
+		}
+		sp.pin.Unlock()
+	}
+	return missing
+}
+
 // fetch asks for the locks in parallel and keeps none pinned. What fails, fails again when it is asked for one by one.
 func fetch(ctx context.Context, a osc.Ask, spans []span) {
 	_ = fanOut(spans, func(sp *span) error {
 		defer sp.pin.Unlock()
-		return sp.object.lock(ctx, a, sp)
+		return sp.object.lock(ctx, sp.ask(a), sp)
 	})
 }
 
@@ -208,7 +230,8 @@ func (f *File) pinOne(ctx context.Context, o *osc.Object, a osc.Ask, p *osc.Pin,
 // askRead and askWrite are what reads and writes ask for.
 func askRead(h *How) osc.Ask {
 	if h.Sole {
-		return osc.Ask{Mode: ldlm.PW, Paged: true}
+		// A lock that had grown over the other clients' pages would take those away, and lose all of its own with the first recall.
+		return osc.Ask{Mode: ldlm.PW, Paged: true, Exact: true}
 	}
 	return osc.Ask{Mode: ldlm.PR, Paged: h.Paged}
 }

@@ -43,7 +43,18 @@ func (f *File) Read(ctx context.Context, b []byte, off uint64, h *How) (int, err
 }
 
 func (f *File) read(ctx context.Context, b []byte, off uint64, h *How) (int, error) {
+	n, err := f.readAnyCopy(ctx, b, off, h)
+	if n < len(b) {
+		h.grantedAt = 0
+	}
+	f.noteRead(h.grantedAt, off+uint64(n))
+	return n, err
+}
+
+// readAnyCopy repeats a read while the layout changes or a copy fails.
+func (f *File) readAnyCopy(ctx context.Context, b []byte, off uint64, h *How) (int, error) {
 	for avoid := avoided(nil); ; {
+		h.grantedAt = 0
 		lapses := f.follow.lapses.Load()
 		v, n, err := f.readOnce(ctx, b, off, h, avoid)
 		switch {
@@ -84,6 +95,7 @@ func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How, avoid
 		}
 		b = b[:min(uint64(len(b)), size-off)]
 	}
+	h.keepLimit = v.readAhead(extent.Extent{Start: off, End: off + uint64(len(b))}, h)
 	if c, sl := v.singleChunk(off, uint64(len(b))); sl != nil {
 		n, err = v.readOne(ctx, b, c, sl, h)
 	} else {
@@ -92,13 +104,6 @@ func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How, avoid
 	// The drop of the loose pages for a first mappable open may have gone around those of this call.
 	if !mappable && f.mappable.Load() && f.follow.from != nil && v.unwritable(pages) {
 		return v, 0, errLeft
-	}
-	if n > 0 && !h.Direct && !h.Uncached {
-		r := h.Reader
-		if r == nil {
-			r = &f.reader
-		}
-		v.readAhead(r, off, uint64(n))
 	}
 	return v, n, err
 }
@@ -139,9 +144,15 @@ func (v *view) readOne(ctx context.Context, b []byte, c layout.Chunk, sl *slot, 
 	if err != nil || n == 0 {
 		return 0, err
 	}
-	if err := o.Read(ctx, b[:n], c.ObjectOffset, sp.pin.Handle()); err != nil {
+	if h.keepLimit > 0 {
+		err = o.ReadAndKeep(ctx, b[:n], c.ObjectOffset, &sp.pin.Pin, h.keepLimit)
+	} else {
+		err = o.Read(ctx, b[:n], c.ObjectOffset, sp.pin.Handle())
+	}
+	if err != nil {
 		return 0, err
 	}
+	h.grantedAt = sp.pin.GrantedAt()
 	return int(n), nil
 }
 
@@ -189,6 +200,9 @@ func (v *view) readMany(ctx context.Context, b []byte, off uint64, h *How, avoid
 	defer f.gate.leave()
 	if !h.Direct {
 		p.touch()
+	}
+	if v.whole || v.layout.Missing(extent.Extent{Start: off, End: off + uint64(len(b))}) == 0 {
+		h.grantedAt = p.grantedAt()
 	}
 	least, err := p.readPrefix(ctx, b, off, h.Paged)
 	if err != nil {

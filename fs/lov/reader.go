@@ -1,46 +1,22 @@
 package lov
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/osc"
 )
 
 // ReadAhead is the limits of read-ahead, in bytes; 0 of either turns it off.
 type ReadAhead struct {
-	// Max bounds what is read ahead and not read, in all files of the set; PerFile that of one open file.
+	// Max bounds what is read ahead or kept, in all files of the set; PerFile that of one open file.
 	Max, PerFile int64
-}
-
-// Read-ahead by this client is for reads that the kernel does not recognise: in equal strides, and small ones in order. Large
-// reads in order are the kernel's own read-ahead, 8 MiB of it in flight at once; to fetch those here too only copies them
-// twice (BenchmarkReadAhead in server/cluster).
-const (
-	// aheadReadMax is the largest read that is read ahead for.
-	aheadReadMax = 256 << 10
-	// aheadAfter is how many reads in order, or in equal strides, open the window.
-	aheadAfter = 2
-	// aheadStep is one READ: the window grows by it.
-	aheadStep = 1 << 20
-	// aheadStrides is how many strides are read ahead at most.
-	aheadStrides = 8
-)
-
-// Reader is what is known of how an open file is read. Its zero value knows nothing. Safe for concurrent use.
-type Reader struct {
-	mu       sync.Mutex
-	off, end uint64 // guarded by mu: of the last read
-	stride   uint64 // guarded by mu: from the last but one to the last
-	inOrder  int    // guarded by mu: reads behind one another
-	strided  int    // guarded by mu: equal strides
-	window   uint64 // guarded by mu
-	upTo     uint64 // guarded by mu: read ahead up to here, in order
 }
 
 // readAheadStats counts under Lustre's names.
@@ -73,90 +49,102 @@ func (s *Set) ReadAheadStats() string {
 	return b.String()
 }
 
-// next notes a read and gives what to read ahead of it: count pieces of n bytes, the first at off, each a step behind the
-// last. count 0 is nothing.
-func (r *Reader) next(off, n uint64, perFile int64) (first, size, step uint64, count int, consecutive bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	stride := off - r.off
-	switch {
-	case off == r.end && off != 0:
-		r.inOrder++
-		r.strided = 0
-		consecutive = true
-	case off > r.off && stride == r.stride && stride > n:
-		r.strided++
-		r.inOrder, r.window = 0, 0
-		consecutive = true
-	default:
-		r.inOrder, r.strided, r.window, r.upTo = 0, 0, 0, 0
-	}
-	r.off, r.end, r.stride = off, off+n, stride
-	switch {
-	case n > aheadReadMax:
-		return 0, 0, 0, 0, consecutive
-	case r.inOrder >= aheadAfter:
-		r.window = min(r.window+aheadStep, uint64(perFile))
-		from := max(r.upTo, off+n)
-		to := off + n + r.window
-		if to < from+aheadStep && r.upTo > off+n { // half of it is still there
-			return 0, 0, 0, 0, consecutive
-		}
-		count = int((to - from) / aheadStep)
-		r.upTo = from + uint64(count)*aheadStep
-		return from, aheadStep, aheadStep, count, consecutive
-	case r.strided >= aheadAfter:
-		return off + stride, n, stride, int(min(aheadStrides, uint64(perFile)/n)), consecutive
-	}
-	return 0, 0, 0, 0, consecutive
-}
-
-// readAhead reads ahead of a read that is done.
-func (v *view) readAhead(r *Reader, off, n uint64) {
+// readAhead comes before a read of e, and starts to read what is likely to follow. It returns osc.AheadAsk.Limit if the bytes of e are
+// to be kept, and else 0.
+func (v *view) readAhead(e extent.Extent, h *How) (keepLimit int64) {
 	f := v.f
-	l := f.set.limits.Load()
-	if l == nil || l.PerFile == 0 || l.Max == 0 || !f.locked.Load() {
-		return
+	limits := f.set.limits.Load()
+	if h.Direct || limits == nil || limits.Max == 0 || !f.locked.Load() {
+		return 0
 	}
+	r := cmp.Or(h.Reader, &f.reader)
+	size, fileEnd := f.Size(), uint64(extent.EOF) // Each run also ends with its object.
+	if f.truth() {
+		fileEnd = size
+	}
+	ahead := r.next(e, h.Paged, uint64(limits.PerFile))
 	st := &f.set.ahead
-	at, size, step, count, consecutive := r.next(off, n, l.PerFile)
-	st.pages.Add(pagesOf(n))
-	if !consecutive {
-		st.notConsecutive.Add(pagesOf(n))
+	st.pages.Add(pagesOf(e.Len()))
+	if !ahead.consecutive {
+		st.notConsecutive.Add(pagesOf(e.Len()))
 	}
-	for ; count > 0; count-- {
-		if !v.readPiece(extent.Extent{Start: at, End: at + size}, l) {
-			return
+	// A stream through a file that does not fit would only push out what may be read again.
+	isSmallRead := (h.Paged || e.Len() <= strideReadMax) && ahead.streamBytes < aheadStep
+	if h.Keep && (size <= uint64(limits.Max) || isSmallRead) {
+		keepLimit = limits.Max
+	}
+	ask := osc.AheadAsk{Limit: limits.Max, Keep: keepLimit > 0, Strided: ahead.strides > 0}
+	if _, single := v.singleChunk(e.Start, e.Len()); ask.Keep && single == nil { // readOne keeps what it reads by itself.
+		v.startReads(e, osc.AheadAsk{Limit: limits.Max, Keep: true}, false)
+	}
+	for i := range uint64(ahead.strides) {
+		start := e.Start + (i+1)*ahead.stride
+		v.startReads(extent.Extent{Start: start, End: min(start+e.Len(), fileEnd)}, ask, false)
+	}
+	for start := ahead.window.Start; start < min(ahead.window.End, fileEnd); {
+		end := min((start/ahead.piece+1)*ahead.piece, fileEnd)
+		if !v.startReads(extent.Extent{Start: start, End: end}, ask, !h.Sole) {
+			r.retryFrom(ahead.window, start)
+			if !h.Sole {
+				v.lockAhead(extent.Extent{Start: end, End: min(ahead.window.End, fileEnd)})
+			}
+			break
 		}
-		at += step
+		start = end
 	}
+	return keepLimit
 }
 
 func pagesOf(n uint64) int64 { return int64((n + pageSize - 1) / pageSize) }
 
-// readPiece reads a piece ahead; false says that there is no use in going on.
-func (v *view) readPiece(e extent.Extent, l *ReadAhead) bool {
-	more := true
+// eachReader calls visit with the objects from which the chunks of e are read, until it returns false.
+func (v *view) eachReader(e extent.Extent, visit func(o *osc.Object, part extent.Extent) bool) {
+	if e.Empty() {
+		return
+	}
 	v.layout.Chunks(e.Start, e.Len(), func(c layout.Chunk) bool {
-		st := &v.f.set.ahead
-		o := v.slot(c.Component, c.Stripe).reader(c.ObjectOffset)
-		if more = o != nil; !more {
-			return false
+		sl := v.slot(c.Component, c.Stripe)
+		if sl.striped == nil {
+			return true
 		}
-		switch o.ReadAhead(extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}, l.Max) {
-		case osc.AheadNear:
-			more = false
-		case osc.AheadNoLock:
-			st.noLock.Add(pagesOf(c.Len))
-			more = false
-		case osc.AheadNoMemory:
-			st.noMemory.Add(pagesOf(c.Len))
-			more = false
-		case osc.AheadBusy:
-			st.busy.Add(pagesOf(c.Len))
-			more = false
-		}
-		return more
+		o := sl.reader(c.ObjectOffset)
+		return o == nil || visit(o, extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len})
 	})
-	return more
+}
+
+// startReads starts to read e into memory, and reports false if some of it has to be tried again later. locks has missing locks asked for.
+func (v *view) startReads(e extent.Extent, ask osc.AheadAsk, locks bool) (started bool) {
+	st := &v.f.set.ahead
+	started = true
+	v.eachReader(e, func(o *osc.Object, part extent.Extent) bool {
+		ask.Extent = part
+		switch o.StartRead(ask) {
+		case osc.AheadNoLock:
+			st.noLock.Add(pagesOf(part.Len()))
+			if locks {
+				o.LockAhead()
+			}
+			started = false
+		case osc.AheadNoMemory:
+			st.noMemory.Add(pagesOf(part.Len()))
+			started = false
+		case osc.AheadBusy:
+			st.busy.Add(pagesOf(part.Len()))
+			started = false
+		}
+		return started
+	})
+	return started
+}
+
+// lockAhead asks for the locks that are missing on the objects of e, so that a stream does not wait for one stripe after the other.
+func (v *view) lockAhead(e extent.Extent) {
+	v.eachReader(e, func(o *osc.Object, part extent.Extent) bool {
+		var pin osc.Pin
+		if !o.TryLock(ldlm.PR, part, &pin) {
+			o.LockAhead()
+		}
+		pin.Unlock()
+		return true
+	})
 }

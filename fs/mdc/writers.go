@@ -26,9 +26,17 @@ func (m *MDC) GetattrAfterStepDown(ctx context.Context, f fid.FID, out *Entry) e
 	return m.entry(ctx, wire.OpGetattr, q, out)
 }
 
-// Writers asks the other writers of a file to step down, and names some of those that have it open. count is the number of all.
-// An MDT without wire.FeatureStepDown names none.
-func (m *MDC) Writers(ctx context.Context, c *Caller, f fid.FID) (some []*wirepb.Writer, count uint32, err error) {
+// FileWriters are the other clients that have a file open for writing.
+type FileWriters struct {
+	// Most is the most that any of them may do. An MDT without wire.FeatureStepDown states nothing, and names none.
+	Most wire.Writers
+	// Some are named, of Count in all.
+	Some  []*wirepb.Writer
+	Count int
+}
+
+// Writers asks the other writers of a file to step down, and describes them.
+func (m *MDC) Writers(ctx context.Context, c *Caller, f fid.FID) (FileWriters, error) {
 	q := wirepb.GetattrRequestFromVTPool()
 	defer q.ReturnToVTPool()
 	q.Caller = caller(c)
@@ -36,6 +44,6 @@ func (m *MDC) Writers(ctx context.Context, c *Caller, f fid.FID) (some []*wirepb
 	q.AskWriters = true
 	q.ListWriters = true
 	var reply wirepb.EntryReply
-	_, err = m.call(ctx, wire.OpGetattr, q, &reply, nil)
-	return reply.Writers, reply.WriterCount, err
+	_, err := m.call(ctx, wire.OpGetattr, q, &reply, nil)
+	return FileWriters{Most: wire.WritersOf(reply.OtherWriters), Some: reply.Writers, Count: int(reply.WriterCount)}, err
 }

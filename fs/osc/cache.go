@@ -69,6 +69,8 @@ type share struct {
 	kept int64 // guarded by Cache.mu: answered, not on the OST's disk
 	// lockless is the part of used that unanswered lockless writes have. guarded by Cache.mu
 	lockless int64
+	// runs has its clean bytes. guarded by Cache.mu
+	runs *aheads
 	// kick tells the OSC that its first block has become dirty, press that memory is short. Capacity 1.
 	kick, press chan struct{}
 }
@@ -81,8 +83,9 @@ type share struct {
 type Cache struct {
 	limit     atomic.Int64 // changed under mu
 	keptLimit atomic.Int64 // changed under mu
-	// ahead is the bytes taken that hold what was read ahead.
-	ahead atomic.Int64
+	// ahead is the bytes taken that hold clean data (runs.go), and runBuffers has free buffers for it.
+	ahead      atomic.Int64
+	runBuffers sync.Pool
 
 	mu       sync.Mutex
 	used     int64         // guarded by mu: bytes taken
@@ -131,7 +134,7 @@ func (c *Cache) SetLimit(bytes int64) {
 	c.announce()
 }
 
-// ReadAhead is how many bytes hold what was read ahead and not read.
+// ReadAhead is how many bytes hold clean data: what was read ahead, or is kept for handles that go past the kernel's pages.
 func (c *Cache) ReadAhead() int64 { return c.ahead.Load() }
 
 // Used is how many bytes hold dirty or unanswered data now.

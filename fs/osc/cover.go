@@ -26,6 +26,8 @@ type cover struct {
 	// size is the object's size plus 1, 0 when it is not known. Once known it follows own changes alone: while the lock is held nobody
 	// else makes the object shorter than what of it lies under the lock. Written with mu held.
 	size atomic.Uint64
+	// grantedAt is Pin.GrantedAt.
+	grantedAt atomic.Uint64
 	// high is behind the last byte that the kernel may have cached under the lock.
 	high atomic.Uint64
 

@@ -16,7 +16,7 @@
 //     as the lock told. Live: an Object with dirty or unanswered data, found by the object's number when a lock is revoked.
 //   - lockless, loose: a read or write that names no lock, so that the OST takes one of its own while the request runs.
 //   - glimpse: the object's size as every client would see it, without waiting for a lock.
-//   - ahead: clean bytes read before anybody asked, kept under a lock until they are read once.
+//   - run: clean bytes in memory under a lock: read ahead until they are read once, or kept for a handle past the kernel's pages (runs.go).
 //   - near: of an OST on this host: it hands out its objects' files, and this client reads them under its locks (near.go).
 //   - untried: of an OST whose import is idle or makes its first connect on demand (demand.go). It counts as healthy.
 //   - lost: a lock that the OST has forgotten, by eviction. Hand back: tell a lock to an OST that was started again.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
@@ -27,6 +29,8 @@ type Kernel struct {
 	pages   Pages                 // guarded by mu
 	waiting map[fid.FID]*heldFile // guarded by mu: files with READs that wait for a lock
 	helpers sync.WaitGroup
+	ticks   atomic.Uint64
+	used    atomic.Pointer[PagesUsed]
 
 	postponed postponed
 }
@@ -37,6 +41,15 @@ type heldFile struct {
 	// more is closed when another one begins to wait; nil when nobody looks.
 	more chan struct{}
 }
+
+// PagesUsed reports whether the kernel may have served reads from its pages of a file within the last age. It must not wait.
+type PagesUsed func(f fid.FID, age time.Duration) bool
+
+// SetPagesUsed says who knows that.
+func (k *Kernel) SetPagesUsed(used PagesUsed) { k.used.Store(&used) }
+
+// Tick returns a number that is larger than all that it has returned before.
+func (k *Kernel) Tick() uint64 { return k.ticks.Add(1) }
 
 // SetPages says who drops pages; nil: nobody has any.
 func (k *Kernel) SetPages(p Pages) {

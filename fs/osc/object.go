@@ -61,6 +61,8 @@ type Object struct {
 
 	// See copy.go.
 	isCopy, excused, abandoned atomic.Bool
+	// lockedAhead is when LockAhead has asked last, in Unix nanoseconds.
+	lockedAhead atomic.Int64
 	// reserved is set from Reserve to EndReservation.
 	reserved atomic.Bool
 

@@ -182,6 +182,7 @@ func New(o Options) *OSC {
 	c.monitor.conn, _ = o.Import.(connection)
 	c.monitor.demand, _ = o.Import.(onDemand)
 	c.share = c.cache.join()
+	c.aheads.attach(c.cache, c.share)
 	c.register(o.Stats)
 	if o.Locks != nil {
 		c.openLocks(o.Locks)
@@ -246,7 +247,7 @@ func (c *OSC) Close(ctx context.Context) error {
 	}
 	c.freezeOldest(^uint64(0))
 	c.wg.Wait()
-	c.aheads.dropAll(c)
+	c.aheads.dropAll()
 	c.near.connected(nil, false)
 	c.dropKept()
 	c.cache.announce()

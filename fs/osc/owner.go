@@ -72,7 +72,7 @@ func (w owner) Revoke(ctx context.Context, r *lockcache.Revocation) {
 	}
 	c, e := w.c, r.Desc.Extent
 	c.covers.remove(v)
-	c.aheads.drop(c, v.id, e)
+	c.aheads.drop(v.id, e)
 	c.dropPages(ctx, v, e)
 	c.near.forget(v.id)
 	if r.Why == lockcache.WhyEvicted {
@@ -106,6 +106,17 @@ func (c *OSC) dropPages(ctx context.Context, v *cover, e extent.Extent) {
 	}
 }
 
+// UsedSince implements lockcache.User: hits in the kernel's cache match no lock.
+func (w owner) UsedSince(_ ldlm.ResID, data any, age time.Duration) bool {
+	v, _ := data.(*cover)
+	k := w.c.kernel.Load()
+	if v == nil || k == nil || v.high.Load() == 0 {
+		return false
+	}
+	used := k.used.Load()
+	return used != nil && (*used)(v.home.Load().file, age)
+}
+
 // Glimpse implements lockcache.Owner: what is dirty or unanswered, which may be nothing; the OST has all else.
 func (w owner) Glimpse(res ldlm.ResID, _ any, to *ldlm.LVB) bool {
 	list := w.c.live.find(res.Object(), nil, nil)
@@ -134,7 +145,7 @@ func (w owner) Lost() {
 	c := w.c
 	c.epoch.Add(1)
 	c.covers.clear()
-	c.aheads.dropAll(c)
+	c.aheads.dropAll()
 	c.near.leave(c.near.link.Load())
 	for _, o := range c.live.all(nil) {
 		o.lose(extent.Extent{End: extent.EOF})

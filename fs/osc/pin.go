@@ -31,6 +31,8 @@ type Ask struct {
 	Held bool
 	// Mapped: a WRITE of mapped pages. It is served under a read lock on its way back too; see Object.Lock.
 	Mapped bool
+	// Exact asks for no more than Extent.
+	Exact bool
 	// LayoutGen is the generation of the caller's layout. A write lock is refused with status.Stale if the OST knows it to be outdated.
 	LayoutGen uint32
 }
@@ -80,6 +82,9 @@ func (o *Object) lockSlow(ctx context.Context, a Ask, p *Pin) error {
 	v := o.newCover()
 	r := lockcache.Request{Res: ldlm.ObjectRes(o.id), Mode: a.Mode, Extent: a.Extent, Data: v, Leaving: a.Paged || a.Mapped, LayoutGen: a.LayoutGen}
 	r.LeavingBriefly = a.Held && !a.Mapped
+	if a.Exact {
+		r.Flags = ldlm.NoExpansion
+	}
 	if a.Mapped {
 		r.LeavingModes, r.LeavingStart = ldlm.EX|ldlm.PW|ldlm.PR, true
 	}
@@ -119,6 +124,9 @@ func (c *OSC) granted(v *cover, g *lockcache.Grant) {
 	if !g.Matched && g.Handle != 0 && g.HasLVB {
 		v.told(&g.LVB)
 	}
+	if k := c.kernel.Load(); k != nil {
+		v.grantedAt.Store(k.Tick())
+	}
 }
 
 // Lockless reports whether the OST asked to use the object without locks for a while.
@@ -136,6 +144,14 @@ func (p *Pin) Unlock() {
 
 // Handle is this client's handle of the lock for Read, Write and others; 0 when none is held.
 func (p *Pin) Handle() ldlm.Handle { return p.own }
+
+// GrantedAt is the Kernel.Tick just after the lock was granted, 0 if that is not known. No other client has changed its bytes since.
+func (p *Pin) GrantedAt() uint64 {
+	if p.v == nil || p.leaving {
+		return 0
+	}
+	return p.v.grantedAt.Load()
+}
 
 // Leaving reports whether the lock is on its way back: what is written must not stay dirty.
 func (p *Pin) Leaving() bool { return p.leaving }

@@ -209,7 +209,7 @@ func (o *Object) finish(w *write, err error) (again bool) {
 		}
 	}
 	// What was read ahead before the answer is older; until now the write hid it.
-	o.osc.aheads.drop(o.osc, o.id, extent.Extent{Start: w.start, End: w.end})
+	o.osc.aheads.drop(o.id, extent.Extent{Start: w.start, End: w.end})
 	o.osc.near.changed(o.id, extent.Extent{Start: w.start, End: w.end})
 	bl := w.bl
 	if i := slices.Index(bl.writes, w); i >= 0 {

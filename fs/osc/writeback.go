@@ -340,7 +340,7 @@ func (c *OSC) writeback() {
 			}
 		case <-c.share.press:
 			c.hasten()
-			c.aheads.dropAll(c)
+			c.aheads.dropAll()
 			c.freezeOldest(c.pressBytes())
 		case <-timer.C:
 			if wait, ok := c.freezeAged(); ok {
@@ -400,7 +400,7 @@ func (c *OSC) press(why shortage) {
 	c.freezeOldest(c.pressBytes())
 	if why == noRoom {
 		c.hasten()
-		c.aheads.dropAll(c)
+		c.aheads.dropAll()
 		c.cache.press()
 	}
 }

@@ -46,6 +46,8 @@ type Options struct {
 	WriteBack bool
 	// MaxEagerOSTs is the first value of max_eager_osts; nil is the default.
 	MaxEagerOSTs *int
+	// MaxReadAhead bounds the bytes that are read ahead of one open file; nil leaves that to the parameters.
+	MaxReadAhead *int64
 
 	// Timeout bounds the wait for the MGS and for the MDT at the start.
 	Timeout time.Duration
@@ -130,7 +132,7 @@ func (s *Session) startClient(config *wirepb.Config) {
 		MDC: s.mdt.mdc, Locks: s.mdt.locks, Owner: &s.mdt.owner, Data: s.osts.data,
 		Alive: s.mdt.alive, Leased: s.mdt.leased, MayAnnounce: func() bool { return s.mdt.has(wire.FeatureTruncateNotice) },
 		Trusted: s.mdt.trusts, MayResume: func() bool { return s.mdt.has(wire.FeatureStepDown) },
-		Budget: s.o.Budget, Cache: s.o.Cache, LargeTables: s.o.LargeTables, NamesMax: namesMax,
+		Budget: s.o.Budget, Cache: s.o.Cache, LargeTables: s.o.LargeTables, NamesMax: namesMax, MaxReadAhead: s.o.MaxReadAhead,
 		ReadOnly: s.o.ReadOnly, Atime: s.o.Atime, NoDirAtime: s.o.NoDirAtime, Sync: s.o.Sync, DirSync: s.o.Sync || s.o.DirSync,
 		InfoPage: s.info, Pools: s.pools.fetch, Log: s.o.Log, Stats: s.o.Stats, StatsPrefix: s.StatsPrefix(),
 	})

@@ -60,14 +60,18 @@ type Cache struct {
 
 	mu sync.Mutex
 	// progress is broadcast when a batch, a release, a step of a large file or a request for terms has ended.
-	progress handover.Cond
-	tree     tree   // guarded by mu
-	log      log    // guarded by mu
-	rights   rights // guarded by mu
-	losses   losses // guarded by mu
-	files    int    // deferred opens; guarded by mu
-	large    int    // large files among them; guarded by mu
-	leaving  int    // inodes that are being released; guarded by mu
+	progress   handover.Cond
+	tree       tree       // guarded by mu
+	log        log        // guarded by mu
+	rights     rights     // guarded by mu
+	losses     losses     // guarded by mu
+	kept       keptData   // guarded by mu
+	neighbours neighbours // guarded by mu
+	// writeBacks counts the closes of large files whose data is on its way. guarded by mu
+	writeBacks int
+	files      int // deferred opens; guarded by mu
+	large      int // large files among them; guarded by mu
+	leaving    int // inodes that are being released; guarded by mu
 }
 
 // New starts a cache in front of o.Client, which must not have been used yet. Close stops it.

@@ -22,7 +22,7 @@ func (c Client) Make(ctx context.Context, who *mdc.Caller, parent fid.FID, name 
 	if err == errNotDeferred && c.Cache != nil && what.Mode&attr.TypeMask == attr.TypeDir {
 		err = c.Cache.releaseIfUnsure(ctx, c.Cache.makeTop(ctx, who, parent, name, *what, a), parent)
 	}
-	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}); !ordinary {
+	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}, entry{parent.Ino(), name}); !ordinary {
 		return err
 	}
 	return c.Cache.releaseIfUnsure(ctx, c.Client.Make(ctx, who, parent, name, what, a), parent)
@@ -105,7 +105,7 @@ func (c *Cache) makeTop(ctx context.Context, who *mdc.Caller, parent fid.FID, na
 	if err != nil {
 		return err
 	}
-	if err = c.release(ctx, true, fid.FID{}); err == nil { // The MDT also accepts the FIDs of a sequence only roughly in their order.
+	if err = c.release(ctx, true, fid.FID{}, entry{parent.Ino(), name}); err == nil { // The MDT also accepts the FIDs of a sequence only roughly in their order.
 		err = c.o.Client.Make(ctx, who, parent, name, &what, a)
 	}
 	c.mu.Lock()

@@ -62,10 +62,11 @@ func (c *Cache) mayOpenLocked(t *terms, who *mdc.Caller, a *attr.Attr, flags uin
 }
 
 func (c *Cache) openLocked(n *inode, id fid.FID, who *mdc.Caller, flags uint32) *deferredOpen {
-	// Nobody can map a write-only handle, and its writes are faster past the page cache.
+	// Such a handle goes past the page cache. It is write-only, since mayOpenLocked defers no other of these kinds, so nobody maps it.
+	direct := posix.Writes(flags) && (flags&syscall.O_APPEND != 0 || !who.Paged)
 	f := &deferredOpen{
 		c: c, n: n, id: id, who: *who,
-		flags: flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC), direct: flags&syscall.O_ACCMODE == syscall.O_WRONLY,
+		flags: flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC), direct: direct,
 	}
 	n.files = append(n.files, f)
 	c.files++
@@ -75,6 +76,7 @@ func (c *Cache) openLocked(n *inode, id fid.FID, who *mdc.Caller, flags uint32) 
 // read fills b from an offset on; fewer bytes only at the end of the file.
 func (f *deferredOpen) read(ctx context.Context, b []byte, offset uint64) (count int, err error) {
 	err = f.c.read(ctx, f.id, func(n *inode) error {
+		n.wasRead = true
 		count = copy(b, n.data[min(offset, uint64(len(n.data))):])
 		if n.state != held {
 			return errNotDeferred

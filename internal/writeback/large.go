@@ -3,6 +3,7 @@ package writeback
 import (
 	"context"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -78,7 +79,10 @@ func (f *deferredOpen) extend(ctx context.Context, offset, size uint64, write fu
 func (f *deferredOpen) mayBecomeLargeLocked() (after uint64, ok bool) {
 	c, n := f.c, f.n
 	dir := c.tree.inodes[n.at.dir]
-	if !f.direct || len(n.files) > 1 || n.large || dir == nil || !f.onlyCreatedLocked() || c.log.demanded >= f.created {
+	if f.flags&syscall.O_ACCMODE != syscall.O_WRONLY || n.wasRead || c.neighbours.sufferFromData(time.Now()) {
+		return 0, false
+	}
+	if len(n.files) > 1 || n.large || dir == nil || !f.onlyCreatedLocked() || c.log.demanded >= f.created {
 		return 0, false
 	}
 	if len(n.data) > layout.MinStripeSize { // The log waits for these bytes, so they must fit the smallest component on the MDT.
@@ -129,8 +133,12 @@ func (f *deferredOpen) createUnnamed(parent fid.FID, what *mdc.Creation, head []
 	h, refusal := c.o.Client.Create(rpc.WithReserve(c.life), &uncounted, parent, "", what, &a)
 	var err error
 	if refusal == nil {
-		h.ServeDeferred(&f.who)
-		err = c.writeHead(h, head)
+		if f.direct {
+			h.ServeDeferred(&f.who)
+		} else {
+			h.ServeDeferredPages(c.life, &f.who, f.flags)
+		}
+		err = c.writeHead(h, head, !f.direct)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -150,11 +158,12 @@ func (f *deferredOpen) createUnnamed(parent fid.FID, what *mdc.Creation, head []
 }
 
 // writeHead writes a file's first bytes. They were acknowledged under the terms, so the MDT asks no quota for them.
-func (c *Cache) writeHead(h *client.Handle, head []byte) error {
+// paged says that the kernel has them in its pages.
+func (c *Cache) writeHead(h *client.Handle, head []byte, paged bool) error {
 	if len(head) == 0 {
 		return nil
 	}
-	if _, err := h.Write(c.life, &client.Write{Data: [][]byte{head}, HasFlags: true, Exempt: true}); err != nil {
+	if _, err := h.Write(c.life, &client.Write{Data: [][]byte{head}, HasFlags: true, Paged: paged, Exempt: true}); err != nil {
 		return err
 	}
 	return h.WriteBack(c.life)
@@ -196,11 +205,12 @@ func (f *deferredOpen) flushLargeLocked(thread uint32) error {
 	}
 	// Closes that overlap must not keep the log waiting for ever.
 	due := c.log.demanded >= f.created || time.Since(ch.time) >= openDelay
-	if f.writeBacks >= writeBacksMax || due && f.writeBacks > 0 {
+	if f.writeBacks >= writeBacksMax || due && f.writeBacks > 0 || c.neighbours.sufferFromData(time.Now()) {
 		return errNotDeferred
 	}
 	f.writtenSinceClose = false
 	f.writeBacks++
+	c.writeBacks++
 	ch.blockers++
 	c.workers.Go(func() {
 		err := h.WriteBack(c.life)
@@ -210,6 +220,7 @@ func (f *deferredOpen) flushLargeLocked(thread uint32) error {
 			c.loseLocked(err, c.log.acked)
 		}
 		f.writeBacks--
+		c.writeBacks--
 		f.releaseIfUnusedLocked()
 		f.unblockCreateLocked()
 	})

@@ -110,6 +110,9 @@ func (c *Cache) release(ctx context.Context, beforeChange bool, f fid.FID, names
 	if beforeChange {
 		last = c.log.last
 	}
+	if beforeChange && c.isOutsideLocked(inodes, names) {
+		defer c.noteNeighbourLocked(time.Now(), c.writeBacks > 0)
+	}
 	c.startReleaseLocked(inodes...)
 	c.demandLocked(last)
 	gone := allReleased(inodes)
@@ -121,6 +124,21 @@ func (c *Cache) release(ctx context.Context, beforeChange bool, f fid.FID, names
 		return l.last
 	}
 	return nil
+}
+
+// isOutsideLocked reports whether a change concerns no held inode, and no name in a held directory.
+func (c *Cache) isOutsideLocked(inodes []*inode, names []entry) bool {
+	return !slices.ContainsFunc(inodes, func(n *inode) bool { return n != nil }) &&
+		!slices.ContainsFunc(names, func(at entry) bool { return c.tree.inodes[at.dir] != nil })
+}
+
+// noteNeighbourLocked follows the wait of such a change. behindData says that data of large files was on its way when it began.
+func (c *Cache) noteNeighbourLocked(began time.Time, behindData bool) {
+	now, waited := time.Now(), time.Duration(0)
+	if behindData {
+		waited = now.Sub(began)
+	}
+	c.neighbours.changed(now, waited)
 }
 
 // releaseIfUnsure begins the release of the directories of an ordinary request whose error leaves open whether it is carried out.

@@ -119,11 +119,16 @@ func (c *Cache) doneLocked(batch []*change) {
 // shrinkLocked frees what is not needed of an inode, which may be nil, once it is clean and closed.
 func (c *Cache) shrinkLocked(n *inode) {
 	switch {
-	case n == nil || n.changed > c.log.acked || len(n.files) > 0 || n.state != held:
+	case n == nil || !c.isSpareLocked(n):
 	case n.attr.Nlink == 0:
 		c.o.Client.Outdate(n.attr.FID)
 		c.tree.drop(n)
 	case n.attr.IsFile():
-		n.data = nil
+		c.kept.add(n, c.isSpareLocked)
 	}
+}
+
+// isSpareLocked reports whether a held inode is clean and closed.
+func (c *Cache) isSpareLocked(n *inode) bool {
+	return n.changed <= c.log.acked && len(n.files) == 0 && n.state == held
 }

@@ -33,7 +33,7 @@ type inode struct {
 	// template is the default layout of its tree. layout is a file's own.
 	template string
 	layout   []byte
-	// data is a symlink's target or a file's bytes. It only grows, so changes share it. That of a clean file goes with its last close.
+	// data is a symlink's target or a file's bytes. It only grows, so changes share it. That of a clean file may go after its last close: see kept.go.
 	data   []byte
 	xattrs []xattr
 	files  []*deferredOpen
@@ -45,6 +45,10 @@ type inode struct {
 	defined uint64
 	// large says that the MDT has the inode without a name, or is making it: see large.go.
 	large bool
+	// wasRead says that the kernel may have a page of which only a part was written.
+	wasRead bool
+	// keptBytes is what the inode counts for among keptData, 0 if it is not there.
+	keptBytes int
 	// lost is why the MDT may not have it as it is here.
 	lost  error
 	state state
@@ -153,4 +157,17 @@ func (c *Cache) Entered(a attr.Attr, name string, delta int) {
 		dir.entries += uint64(delta)
 		c.tree.countOther(dir, name, delta)
 	}
+}
+
+// Listed implements client.ListingDeferrer.
+func (c *Cache) Listed(f fid.FID, a *attr.Attr) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := c.tree.inodes[f.Ino()]
+	if n == nil || n.state != held || n.lost != nil || n.attr.Nlink == 0 {
+		return false
+	}
+	*a = n.attr
+	n.lookedUp = true
+	return true
 }

@@ -41,6 +41,10 @@ func isUserXattr(name string) bool {
 
 // TellXattr appends an extended attribute's value to dst, and says whether the kernel may keep the answer.
 func (c Client) TellXattr(ctx context.Context, who *mdc.Caller, f fid.FID, name string, dst []byte) (b []byte, keep bool, err error) {
+	if c.Cache != nil && name == virtual.Why && c.Cache.Holds(f) { // The question must not end what it asks about.
+		b, err = json.Marshal(virtual.Caching{Deferred: true})
+		return append(dst, b...), false, err
+	}
 	if c.Cache != nil && client.Virtual(name) {
 		err = c.beforeVirtual(ctx, f)
 	} else {

@@ -113,22 +113,27 @@ func leastOf(samples int, sample func() tally) tally {
 	return least
 }
 
-func checkBudget(t *testing.T, counts tally, column string, want int) {
-	t.Helper()
-	got := 0
+// column sums one column, and lists its parts.
+func (t tally) column(name string) (sum int, parts string) {
 	var lines []string
-	for i, n := range counts {
-		if i.column == column {
-			got += n
+	for i, n := range t {
+		if i.column == name {
+			sum += n
 			lines = append(lines, fmt.Sprintf("%s: %d", i.name, n))
 		}
 	}
 	slices.Sort(lines)
+	return sum, strings.Join(lines, ", ")
+}
+
+func checkBudget(t *testing.T, counts tally, column string, want int) {
+	t.Helper()
+	got, parts := counts.column(column)
 	switch {
 	case got > want:
 		t.Errorf("%s: %d is over the budget of %d", column, got, want)
 	case got < want:
 		t.Errorf("%s: %d is below the budget of %d: lower that in budget_test.go", column, got, want)
 	}
-	t.Logf("%s: %s", column, strings.Join(lines, ", "))
+	t.Logf("%s: %s", column, parts)
 }

@@ -31,6 +31,12 @@ func (s *cluster) kernelMount() *fs.Mount {
 
 // kernelMountWith is kernelMount with a registry for the mount's statistics.
 func (s *cluster) kernelMountWith(reg *stats.Registry) *fs.Mount {
+	s.t.Helper()
+	return s.kernelMountAs(fs.Options{Stats: reg})
+}
+
+// kernelMountAs is kernelMount with the Stats and WriteBack of o.
+func (s *cluster) kernelMountAs(o fs.Options) *fs.Mount {
 	t := s.t
 	t.Helper()
 	if _, err := os.Stat("/dev/fuse"); err != nil || os.Getuid() != 0 {
@@ -42,7 +48,7 @@ func (s *cluster) kernelMountWith(reg *stats.Registry) *fs.Mount {
 	}
 	m, err := fs.New(t.Context(), fs.Options{
 		Network: rpc.NewNetwork(), MGS: []string{s.mds.Config.Listen}, FSName: "strake", Timeout: 20 * time.Second,
-		Cache: osc.NewCache(32 << 20), Log: slog.New(slog.DiscardHandler), Stats: reg,
+		Cache: osc.NewCache(32 << 20), Log: slog.New(slog.DiscardHandler), Stats: o.Stats, WriteBack: o.WriteBack,
 		Kernel: fusefs.MountOptions{Dir: dir, AllowOther: true, Options: fusefs.Options{ACL: true, UserXattr: true}},
 	})
 	if err != nil {

@@ -81,6 +81,8 @@ type MountOptions struct {
 	IOTimeout time.Duration
 	// MaxEagerOSTs is the number of OSTs up to which the mount connects to all of them.
 	MaxEagerOSTs OptionalCount
+	// MaxReadAheadKiB bounds what is read ahead of one open file, by the kernel and by the client.
+	MaxReadAheadKiB OptionalCount
 }
 
 // DefaultMountOptions returns the options of a mount for which nothing is said: those of mount.lustre, with
@@ -183,7 +185,7 @@ func KnownMountOption(name string) bool {
 // valueOption reports whether the option of this name takes a value.
 func valueOption(name string) bool {
 	switch name {
-	case "fileset", "uid", "gid", "umask", "io_timeout", "max_eager_osts":
+	case "fileset", "uid", "gid", "umask", "io_timeout", "max_eager_osts", "max_read_ahead_kb":
 		return true
 	}
 	return false
@@ -212,7 +214,9 @@ func (o *MountOptions) applyValue(name, value string) error {
 	case "umask":
 		o.Umask, err = parseUmask(value)
 	case "max_eager_osts":
-		o.MaxEagerOSTs, err = parseOSTCount(name, value)
+		o.MaxEagerOSTs, err = parseCount(name, value, 65536)
+	case "max_read_ahead_kb":
+		o.MaxReadAheadKiB, err = parseCount(name, value, 1<<30)
 	case "io_timeout":
 		o.IOTimeout, err = parseDuration("mount option "+name, value)
 	default:
@@ -233,10 +237,10 @@ func parseID(name, value string) (OptionalID, error) {
 	return OptionalID{Set: true, ID: uint32(n)}, nil
 }
 
-func parseOSTCount(name, value string) (OptionalCount, error) {
+func parseCount(name, value string, most uint64) (OptionalCount, error) {
 	n, err := strconv.ParseUint(value, 10, 32)
-	if err != nil || n > 65536 {
-		return OptionalCount{}, invalidf("mount option %s=%q: want a number from 0 to 65536", name, value)
+	if err != nil || n > most {
+		return OptionalCount{}, invalidf("mount option %s=%q: want a number from 0 to %d", name, value, most)
 	}
 	return OptionalCount{Set: true, Count: int(n)}, nil
 }
@@ -282,5 +286,6 @@ func (o MountOptions) String() string {
 	flag(o.Umask.Set, fmt.Sprintf("umask=%04o", o.Umask.Mode))
 	flag(o.IOTimeout != 0, "io_timeout="+o.IOTimeout.String())
 	flag(o.MaxEagerOSTs.Set, fmt.Sprintf("max_eager_osts=%d", o.MaxEagerOSTs.Count))
+	flag(o.MaxReadAheadKiB.Set, fmt.Sprintf("max_read_ahead_kb=%d", o.MaxReadAheadKiB.Count))
 	return strings.Join(out, ",")
 }

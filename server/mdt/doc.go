@@ -21,7 +21,7 @@
 //
 // Invariant: what an answer says is covered by the lock granted with it: the lock is granted before it is read.
 //
-// Invariant: a client holds UPDATE of a file only while the record's size is the whole truth, or while it is the only writer.
+// Invariant: a client holds UPDATE of a file only while the record's size is the whole truth, or while no other client is an active writer (stepdown.go).
 //
 // Invariant: pieces of data change with their inode's record, under EX of its OPEN.
 //

@@ -249,6 +249,7 @@ func (h *Handler) ExportGone(x *target.Export) {
 	for _, v := range handles {
 		h.programs.count(s, v, -1)
 	}
+	h.lostWriters.leave(s, len(writing) > 0, &h.o)
 	for f := range writing {
 		// It may have written one copy and not the other. That is noted while it is a writer, or f could be marked in sync in between.
 		pending := h.periods.NeedVerification(f)

@@ -57,7 +57,7 @@ func (q *request) lookup() error {
 }
 
 // getattr answers with an inode's attributes and layout. It waits for no lock and needs no permission: whoever has the FID
-// has looked it up.
+// has looked it up. With ask_writers it first waits for the replies to STEP_DOWN.
 func (q *request) getattr() error {
 	m := &q.req.getattr
 	if err := q.decode(m); err != nil {

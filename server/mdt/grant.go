@@ -127,8 +127,11 @@ func (g *grants) mayUpdate(n *record.Inode) bool {
 		if mine, others := g.h.opens.writers(n.FID, g.xs); mine && !others {
 			return true
 		}
-		// The comparison of a file's copies may leave it with another size.
-		return g.xs.knowsStepDown() && !g.othersMayResize(n.FID) && !g.h.periods.NeedsVerification(n.FID)
+		if !g.xs.knowsStepDown() || g.othersMayResize(n.FID) {
+			return false
+		}
+		// After the look at the writers: one that was evicted is counted here before it leaves them. A comparison of copies may change the size too.
+		return !g.h.lostWriters.mayWrite(g.h.o.Clock()) && !g.h.periods.NeedsVerification(n.FID)
 	}
 	return true
 }

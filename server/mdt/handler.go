@@ -161,6 +161,7 @@ type Handler struct {
 	healing     *heal.Files
 	periods     *heal.Periods
 	oldHolders  oldHolders
+	lostWriters lostWriters
 	trash       *trash.Trash
 	delegations delegations
 	copies      atomic.Int64 // default_copies

@@ -49,8 +49,8 @@ type openFile struct {
 	recalling bool
 	// truncate is the announced truncate that is under way.
 	truncate truncateTurn
-	// inquiry is the state of asking its writers to step down.
-	inquiry inquiry
+	// inquiry is the state of asking its writers to step down, nil if nobody has asked.
+	inquiry *inquiry
 }
 
 const openShards = 64
@@ -104,7 +104,7 @@ func (s *openShard) with(f fid.FID, fn func(*openFile)) {
 		delete(s.files, f)
 		v.tainted, v.swapped = false, record.Stamp{}
 		v.truncate = truncateTurn{}
-		v.inquiry = inquiry{}
+		v.inquiry = nil
 		if len(s.free) < 1024 {
 			s.free = append(s.free, v)
 		}

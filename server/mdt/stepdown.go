@@ -1,10 +1,12 @@
 package mdt
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
@@ -15,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
+	"github.com/strakefs/strake/server/target"
 )
 
 // This file asks the writers of a file to step down, so that a reader may have its UPDATE lock (docs/design.md, "Idle writers").
@@ -41,6 +44,22 @@ type inquiry struct {
 	// notBefore is the earliest time of the next round.
 	notBefore time.Time
 }
+
+// lostWriters knows until when an evicted writer may still change a file's size. It has not heard of its eviction, sends no RESUME, and may have
+// dirty data. After a restart nobody knows its files, so this holds for all files without a valid size.
+type lostWriters struct {
+	// until is in Unix nanoseconds.
+	until atomic.Int64
+}
+
+// leave is called for an export that has ended, before it is taken off the writers of its files.
+func (l *lostWriters) leave(s *export, wrote bool, o *Options) {
+	if x := s.peer; x.Evicted() && (wrote || x.Restored) { // Its lease is half as long, which leaves time for its dirty data.
+		l.until.Store(o.Clock().Add(cmp.Or(o.EvictAfter, target.EvictAfterDefault)).UnixNano())
+	}
+}
+
+func (l *lostWriters) mayWrite(now time.Time) bool { return now.UnixNano() < l.until.Load() }
 
 // activeWriter is a writer as it was when a round began.
 type activeWriter struct {
@@ -93,7 +112,13 @@ func (q *request) askWriters(f fid.FID) {
 // beginRound returns the round in which a client's request takes part.
 func (t *openTable) beginRound(f fid.FID, asker *export) (r round) {
 	t.peek(f, func(v *openFile) {
-		if v.otherWriters(asker) != wire.WritersActive || time.Now().Before(v.inquiry.notBefore) {
+		if v.otherWriters(asker) != wire.WritersActive {
+			return
+		}
+		if v.inquiry == nil {
+			v.inquiry = new(inquiry)
+		}
+		if time.Now().Before(v.inquiry.notBefore) {
 			return
 		}
 		if v.inquiry.done != nil {
@@ -130,7 +155,7 @@ func (t *openTable) runRound(ctx context.Context, f fid.FID, r round) {
 		calls.Wait()
 	}
 	t.peek(f, func(v *openFile) {
-		if v.inquiry.done != r.done { // All had closed the file meanwhile.
+		if v.inquiry == nil || v.inquiry.done != r.done { // All had closed the file meanwhile.
 			return
 		}
 		v.inquiry.done = nil
@@ -159,9 +184,9 @@ func (t *openTable) ask(ctx context.Context, f fid.FID, asked activeWriter) (agr
 		if w.activation == asked.activation { // Otherwise a RESUME or an open has overtaken the reply.
 			w.state = state
 		}
-		if w.state == wire.WritersActive {
+		agreed = w.state != wire.WritersActive
+		if !agreed && v.inquiry != nil {
 			v.inquiry.refuser = w.x
-			agreed = false
 		}
 	})
 	return agreed
@@ -254,13 +279,18 @@ func (t *openTable) otherWriters(f fid.FID, x *export) wire.Writers {
 	return most
 }
 
-// listWriters names some of the writers of f but x, active ones first, and counts all of them.
+// listWriters names some of the writers of f but x, active ones first, and counts all of them. A tenant, with a fileset or mapped ids, learns no names.
 func (t *openTable) listWriters(f fid.FID, x *export) (list []*wirepb.Writer, count uint32) {
 	t.peek(f, func(v *openFile) {
 		for _, w := range v.writers {
-			if w.x != x && w.state != wire.WritersNone {
-				list = append(list, &wirepb.Writer{Client: w.x.peer.Peer, State: uint32(w.state)})
+			if w.x == x || w.state == wire.WritersNone {
+				continue
 			}
+			name := w.x.peer.Peer
+			if policy := x.peer.Member().Policy(); policy.Fenced() || policy.MapsAny() {
+				name = "another client"
+			}
+			list = append(list, &wirepb.Writer{Client: []byte(name), State: uint32(w.state)})
 		}
 	})
 	slices.SortStableFunc(list, func(a, b *wirepb.Writer) int { return int(b.State) - int(a.State) })

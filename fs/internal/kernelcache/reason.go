@@ -18,6 +18,19 @@ const (
 	BypassUnseen
 	// BypassStream is for a handle that is going to write a stream, which is faster so.
 	BypassStream
+	// BypassInherited is for a handle of the process that this one has succeeded.
+	BypassInherited
 	// BypassReasons is their count.
 	BypassReasons
+)
+
+// Writer is the most that another client can do to a file when it is opened here.
+type Writer uint8
+
+// The values of Writer.
+const (
+	NoWriter Writer = iota
+	// IdleWriter has the file open for writing, and can store into mappings. It does not change the size without notice.
+	IdleWriter
+	ActiveWriter
 )

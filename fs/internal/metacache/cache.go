@@ -3,6 +3,7 @@ package metacache
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
@@ -50,6 +51,8 @@ type Cache struct {
 	// invalidatingAll is held while the kernel is made to drop all that it has cached, so that nobody finds that done too early.
 	invalidatingAll sync.Mutex
 	hits, misses    atomic.Int64
+	// absentCount counts the absent names of all directories.
+	absentCount atomic.Int64
 }
 
 // New returns an empty Cache.
@@ -65,6 +68,7 @@ func New(o Options) *Cache {
 	c.inodes.init(o.LargeTables)
 	c.changes.init(o.MDTs)
 	c.Pages.init(o.MDTs, &c.inodes, &c.changes)
+	c.Pages.deferred = o.Deferred
 	c.Opens.init(o.MDTs, &c.inodes, &c.changes)
 	c.sharing.init(o.MDTs, &c.inodes, o.InUse)
 	return c
@@ -136,7 +140,8 @@ func (c *Cache) LastSeen(e Entry) (f fid.FID, cached bool) {
 // Absent reports whether a directory certainly has no such name.
 // fid.SnapshotsName appears with the first snapshot, without a recall of the directory's lock, so its absence is never cached.
 func (c *Cache) Absent(e Entry) bool {
-	if e.Name == fid.SnapshotsName || !c.Names.Absent(e.Parent.Ino(), e.Name) {
+	absent := func() bool { return c.Names.Absent(e.Parent.Ino(), e.Name) || c.wasNotFound(e) }
+	if e.Name == fid.SnapshotsName || !absent() {
 		return false
 	}
 	pin, ok := c.mdts.Pin(e.Parent, ldlm.Update)
@@ -145,7 +150,7 @@ func (c *Cache) Absent(e Entry) bool {
 	}
 	defer pin.Unpin()
 	// Again under the pin: the lock may have been released and taken anew since the first look.
-	return c.Names.Absent(e.Parent.Ino(), e.Name)
+	return absent()
 }
 
 // Peek gives an inode's attributes as the MDT has sent them, and reports whether locks cover them still. It pins no lock.
@@ -178,6 +183,10 @@ func (c *Cache) Permissions(f fid.FID, a *attr.Attr, enough func() bool) bool {
 	if n == nil || !c.contended.has(f.Ino()) { // Otherwise a request gets locks, and the kernel need not ask at all.
 		return false
 	}
+	if c.isWorthALock(n) {
+		c.contended.remove(f.Ino())
+		return false
+	}
 	partial := func() bool {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -193,6 +202,21 @@ func (c *Cache) Permissions(f fid.FID, a *attr.Attr, enough func() bool) bool {
 	}
 	defer pin.Unpin()
 	return partial()
+}
+
+// A contended directory is cached again when so many paths have led through it since it last changed, and its last recall is so old.
+// A client that changes it then waits for ten recalls a second at most.
+const (
+	checksWorthALock = 32
+	recallPause      = 100 * time.Millisecond
+)
+
+// isWorthALock counts a request for the attributes of a contended directory, and reports whether it is used far more often than it changes.
+func (c *Cache) isWorthALock(n *inode) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.checks = min(n.checks+1, checksWorthALock)
+	return n.checks == checksWorthALock && c.contended.age(n.fid.Ino()) >= recallPause
 }
 
 // Owner gives attributes of which mode, owner and HasACL are right, if a lock covers those.
@@ -233,6 +257,7 @@ func (c *Cache) Invalidate(f fid.FID) {
 	n.valid &^= attrBits | ldlm.Xattr
 	n.inKernel &^= kernelAttrRecent
 	n.permValid = false
+	c.forgetAbsentLocked(n)
 	n.open.outdateLocked()
 }
 

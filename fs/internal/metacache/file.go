@@ -2,6 +2,7 @@ package metacache
 
 import (
 	"bytes"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
@@ -77,6 +78,26 @@ func (c *Cache) HasPages(f fid.FID) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.hasPages
+}
+
+// NoteReopen notes an open that keeps the kernel's pages of a file.
+func (c *Cache) NoteReopen(f fid.FID) {
+	if n := c.inodes.find(f); n != nil {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.reopenedSec = uint32(time.Now().Unix())
+	}
+}
+
+// ReopenedWithin reports whether NoteReopen was called within the last age.
+func (c *Cache) ReopenedWithin(f fid.FID, age time.Duration) bool {
+	n := c.inodes.find(f)
+	if n == nil {
+		return false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.reopenedSec != 0 && time.Since(time.Unix(int64(n.reopenedSec), 0)) < age
 }
 
 // LeavePages notes a close. used says that the handle went through the kernel's pages, and keepable that all of those lie

@@ -157,6 +157,7 @@ func (c *Cache) EntriesChanged(r *Request, dir fid.FID, a *attr.Attr, transno wi
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.checks = 0 // The checks of its own changes say nothing of how often others recall it.
 	switch {
 	case !n.hasLocked(attrBits):
 	case n.epoch != r.epoch || a.FID != dir:

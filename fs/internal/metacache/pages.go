@@ -24,6 +24,8 @@ type Pages struct {
 	mdts    *lmv.Table
 	inodes  *inodeTable
 	changes *changes
+	// deferred is Options.Deferred. Write-back has the attributes of those inodes.
+	deferred func(fid.FID) bool
 
 	byKey *xsync.Map[uint64, *page]
 
@@ -205,18 +207,24 @@ func (p *Pages) Covered(page []byte, plus bool) bool {
 		if rest, err = mdc.DecodeDirent(rest, &d); err != nil {
 			return false
 		}
-		if n := p.inodes.find(d.FID); n != nil {
-			n.mu.Lock()
-			if n.hasLocked(attrBits) {
-				cached++
-			}
-			n.mu.Unlock()
+		if p.hasAttr(d.FID) || p.deferred(d.FID) {
+			cached++
 		}
 	}
 	if !plus {
 		return cached >= all-all/256-dots
 	}
 	return cached >= all-all/16-dots
+}
+
+func (p *Pages) hasAttr(f fid.FID) bool {
+	n := p.inodes.find(f)
+	if n == nil {
+		return false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.hasLocked(attrBits)
 }
 
 // keep caches a reply, if the directory's lock was held when r was sent.

@@ -32,3 +32,15 @@ func (h *recentSet) has(ino uint64) bool {
 	v := slot.Load()
 	return v&(1<<recentTagBits-1) == tag && uint64(time.Now().UnixMilli()) < v>>recentTagBits
 }
+
+// age is how long ago an inode of the set was last added.
+func (h *recentSet) age(ino uint64) time.Duration {
+	slot, _ := h.slot(ino)
+	return recentTime - time.Until(time.UnixMilli(int64(slot.Load()>>recentTagBits)))
+}
+
+// remove takes an inode of the set out.
+func (h *recentSet) remove(ino uint64) {
+	slot, _ := h.slot(ino)
+	slot.Store(0)
+}

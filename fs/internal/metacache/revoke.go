@@ -35,6 +35,9 @@ func (c *Cache) Revoke(f fid.FID, bits ldlm.Bits, recalled bool) (handle uint64)
 	prunable := !recalled && c.inodes.prunableLocked(n)
 	isDir := n.attr.IsDir()
 	n.loseLocked(bits, c.inodes.nextEpoch())
+	if bits&ldlm.Update != 0 {
+		c.forgetAbsentLocked(n)
+	}
 	var names []link
 	var lost kernelParts
 	if bits&ldlm.Lookup != 0 {
@@ -79,6 +82,7 @@ func (n *inode) loseLocked(bits ldlm.Bits, epoch uint32) {
 		n.valid &^= attrBits
 	}
 	n.epoch = epoch
+	n.checks = 0
 	n.attr.Under = epoch // What is still valid is as it was.
 	if bits&ldlm.Layout != 0 {
 		n.hasPages = false
@@ -130,6 +134,7 @@ func (c *Cache) Forget(mdt *lmv.MDT, beforeKernel func()) {
 			inKernel = append(inKernel, v)
 		}
 		n.names = nil
+		c.forgetAbsentLocked(n)
 		n.loseLocked(ldlm.Full|n.held, c.inodes.nextEpoch())
 		n.mu.Unlock()
 		c.inodes.drop(n)

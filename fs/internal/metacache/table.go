@@ -55,6 +55,12 @@ type inode struct {
 	hasPages bool
 	// reserved says that much space was reserved for the file, and nothing else done with it. It goes with Update. guarded by mu
 	reserved bool
+	// checks counts the kernel's requests for a contended directory's attributes since it last changed: see Cache.Permissions. guarded by mu
+	checks uint8
+	// reopenedSec is when an open last found the kernel's pages of the file, in Unix seconds. guarded by mu
+	reopenedSec uint32
+	// absent has names that the directory lacks (absent.go). It goes with Update. guarded by mu
+	absent map[string]struct{}
 	// epoch changes when a bit is lost. It is never 0, and never that of another inode or time. guarded by mu
 	epoch uint32
 	attr  attr.Attr // guarded by mu

@@ -100,15 +100,33 @@ func (c SystemCall) Chowns() bool {
 
 // OnlyChecks reports whether a thread waits for a directory's attributes to check permission and no more: calls that open, make, move or
 // remove a name return none. The kernel asks twice for each. Knowing this gives 1.33 times the creates of two clients in one directory
-// (docs/performance.md, "Scheduling").
+// (docs/performance.md, "Scheduling"). For other calls, such as stat(2), only the thread's stack in the kernel tells.
 func (p *FS) OnlyChecks(thread uint32) bool {
-	call, _ := p.CallOf(thread)
+	call, known := p.CallOf(thread)
+	for looks := 0; call.Running && looks < sleepLooks; looks++ { // Waking this process may have taken the processor from the thread.
+		_, _, _ = unix.Syscall(unix.SYS_SCHED_YIELD, 0, 0, 0)
+		call, known = p.CallOf(thread)
+	}
+	return call.namesOnly() || known && !call.Running && p.waitsInPermissionCheck(thread)
+}
+
+// sleepLooks bounds how often a thread that has just sent a request is looked at until it sleeps.
+const sleepLooks = 4
+
+// waitsInPermissionCheck reports whether the stack of a sleeping thread shows that. Reading it needs CAP_SYS_ADMIN.
+func (p *FS) waitsInPermissionCheck(thread uint32) bool {
+	stack, err := p.Read(thread, "stack")
+	return err == nil && bytes.Contains(stack, []byte(" fuse_permission+"))
+}
+
+// namesOnly reports whether the call opens, makes, moves or removes a name.
+func (c SystemCall) namesOnly() bool {
 	const rename, mkdir, rmdir, unlink = 82, 83, 84, 87 // Newer architectures lack these four.
-	switch call.Number {
+	switch c.Number {
 	case unix.SYS_OPENAT, unix.SYS_UNLINKAT, unix.SYS_MKDIRAT, unix.SYS_RENAMEAT, unix.SYS_RENAMEAT2:
-		return !call.Compat
+		return !c.Compat
 	case rename, mkdir, rmdir, unlink:
-		return !call.Compat && runtime.GOARCH == "amd64"
+		return !c.Compat && runtime.GOARCH == "amd64"
 	}
 	return false
 }

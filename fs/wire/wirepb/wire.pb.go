@@ -7850,7 +7850,7 @@ func (x *EntryReply) GetWriterCount() uint32 {
 type Writer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// client names it for people.
-	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	Client []byte `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	// state is a wire.Writers.
 	State         uint32 `protobuf:"varint,2,opt,name=state,proto3" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -7887,11 +7887,11 @@ func (*Writer) Descriptor() ([]byte, []int) {
 	return file_wire_proto_rawDescGZIP(), []int{81}
 }
 
-func (x *Writer) GetClient() string {
+func (x *Writer) GetClient() []byte {
 	if x != nil {
 		return x.Client
 	}
-	return ""
+	return nil
 }
 
 func (x *Writer) GetState() uint32 {
@@ -16864,7 +16864,7 @@ const file_wire_proto_rawDesc = "" +
 	"\awriters\x18\x1d \x03(\v2\x13.strake.wire.WriterR\awriters\x12!\n" +
 	"\fwriter_count\x18\x1e \x01(\rR\vwriterCount\"6\n" +
 	"\x06Writer\x12\x16\n" +
-	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
+	"\x06client\x18\x01 \x01(\fR\x06client\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\"\xea\x01\n" +
 	"\x0eGetattrRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +

@@ -161,6 +161,7 @@ type fakeFile struct {
 
 func (f *fakeFile) Alone() bool                                { return !f.shared }
 func (f *fakeFile) SoleWriter() bool                           { return !f.shared }
+func (f *fakeFile) ShowGrowthOfReads(show func() bool)         { show() }
 func (f *fakeFile) HasPagedReaders() bool                      { return f.pagedReaders }
 func (f *fakeFile) Paged() bool                                { return true }
 func (f *fakeFile) Reachable() bool                            { return true }

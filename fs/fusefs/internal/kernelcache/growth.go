@@ -31,13 +31,24 @@ const (
 )
 
 // ShowGrowth comes before a reply that could tell an application that another client has extended an open file.
-func (p *Pages) ShowGrowth(request Request, h File, node uint64, held Holding) {
-	if !h.SharedSize() {
-		return
+func (p *Pages) ShowGrowth(request Request, h SizedFile, node uint64, held Holding) {
+	if h.SharedSize() {
+		p.showGrowth(request, h, node, held)
 	}
+}
+
+// ShowGrowthAfterRead is ShowGrowth for the reply to a READ. Bytes under a lock that is older than the last size tell nothing new.
+func (p *Pages) ShowGrowthAfterRead(request Request, h SizedFile, node uint64, held Holding) {
+	if h.SharedSize() {
+		h.ShowGrowthOfReads(func() bool { return p.showGrowth(request, h, node, held) })
+	}
+}
+
+// showGrowth reports whether the kernel has got the size.
+func (p *Pages) showGrowth(request Request, h SizedFile, node uint64, held Holding) bool {
 	if !h.Reachable() {
 		p.fallbacks[fallbackSizeDeferred].Inc()
-		return
+		return false
 	}
 	request.YieldReader()
 	ctx, cancel := p.sizes.limitWait(request, node, growthWait)
@@ -48,7 +59,9 @@ func (p *Pages) ShowGrowth(request Request, h File, node uint64, held Holding) {
 	}
 	if p.sizes.grow(ctx, node, held) != nil {
 		p.fallbacks[fallbackSizeDeferred].Inc()
+		return false
 	}
+	return true
 }
 
 // onDrop calls giveWay when pages of a node are being dropped, from lockWait on and until stop. The size may need a lock whose

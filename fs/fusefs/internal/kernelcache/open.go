@@ -7,13 +7,12 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/fid"
 	records "github.com/strakefs/strake/fs/internal/kernelcache"
-	"github.com/strakefs/strake/fs/wire"
 )
 
 // Opened is a file that the client has just opened, and whose use of the page cache is being decided. Its methods are those of client.Handle.
 type Opened interface {
 	FID() fid.FID
-	OtherWriters() wire.Writers
+	OtherWriters() records.Writer
 	SetBypassReason(reason records.BypassReason)
 	Bypasses() bool
 	AvoidPages()

@@ -20,16 +20,22 @@ type Pages struct {
 	refused      refusedPages
 }
 
-// File is an open file. Its methods are those of client.Handle.
-type File interface {
+// SizedFile is what the client knows of an open file's size, and of who else may change it.
+type SizedFile interface {
 	Alone() bool
 	SoleWriter() bool
-	HasPagedReaders() bool
-	Paged() bool
 	Reachable() bool
 	SharedSize() bool
+	ShowGrowthOfReads(show func() bool)
 	TakeResized() bool
 	TrustedSize() (size uint64, trusted bool)
+}
+
+// File is an open file with its pages. Its methods are those of client.Handle.
+type File interface {
+	SizedFile
+	HasPagedReaders() bool
+	Paged() bool
 	Refills() *Refills
 	LastPage() *LastPage
 	Read(ctx context.Context, b []byte, off uint64) (int, error)
@@ -73,7 +79,7 @@ func (p *Pages) Read(ctx Request, h File, in *fuse.ReadIn, buf []byte) (int, err
 
 // readShared makes the kernel's size fit a READ that has got n bytes of a file whose size is shared. It returns how many the READ has in the end.
 func (p *Pages) readShared(ctx Request, h File, in *fuse.ReadIn, buf []byte, n int) (int, error) {
-	p.ShowGrowth(ctx, h, in.NodeId, HoldsPages)
+	p.ShowGrowthAfterRead(ctx, h, in.NodeId, HoldsPages)
 	var err error
 	if n < len(buf) {
 		n, err = p.sizes.endRead(ctx, h, in, buf, n)

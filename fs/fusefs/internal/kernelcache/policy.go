@@ -5,7 +5,6 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	records "github.com/strakefs/strake/fs/internal/kernelcache"
-	"github.com/strakefs/strake/fs/wire"
 )
 
 // This file is the caching policy. FUSE fixes at the open whether a handle's calls go through the page cache, so the policy decides by what
@@ -16,7 +15,7 @@ type openFacts struct {
 	// flags are those of open(2).
 	flags uint32
 	// others is what the other clients may do to the file.
-	others wire.Writers
+	others records.Writer
 	// stream says that the handle is expected to write a stream.
 	stream bool
 	// directMmap is featureDirectMmap. seesThread and seesCall say that proc(5) shows the caller's thread and its system call.
@@ -36,7 +35,7 @@ type caching struct {
 // decideCaching is the policy.
 func decideCaching(f openFacts) caching {
 	access := f.flags & syscall.O_ACCMODE
-	decision := caching{bypass: reasonToBypass(f), joins: access == syscall.O_RDWR && f.others != wire.WritersNone}
+	decision := caching{bypass: reasonToBypass(f), joins: access == syscall.O_RDWR && f.others != records.NoWriter}
 	// With both flags the kernel would send the parts of a large append through the cache in parallel.
 	directAppend := f.flags&syscall.O_APPEND != 0 && f.flags&syscall.O_DIRECT != 0
 	mustBeMappable := !f.directMmap && access != syscall.O_WRONLY && !directAppend
@@ -55,17 +54,17 @@ func reasonToBypass(f openFacts) records.BypassReason {
 		return records.BypassDirect
 	case f.flags&syscall.O_APPEND != 0:
 		return records.BypassAppend
-	case access == syscall.O_RDWR && f.others != wire.WritersNone:
+	case access == syscall.O_RDWR && f.others != records.NoWriter:
 		return records.BypassWriters
 	case !f.directMmap && access != syscall.O_WRONLY: // The kernel's size is guarded instead: see grace.go.
 		return records.NotBypassed
-	case access == syscall.O_WRONLY && f.directMmap && f.others != wire.WritersNone: // One may be in a truncate that was announced before this open.
+	case access == syscall.O_WRONLY && f.directMmap && f.others != records.NoWriter: // One may be in a truncate that was announced before this open.
 		return records.BypassWriters
 	case !f.seesThread, access != syscall.O_RDONLY && !f.seesCall: // See admit.go and awaitInodeLock.
 		return records.BypassUnseen
 	case f.stream:
 		return records.BypassStream
-	case access == syscall.O_RDONLY && f.others == wire.WritersActive:
+	case access == syscall.O_RDONLY && f.others == records.ActiveWriter:
 		return records.BypassGrowing
 	}
 	return records.NotBypassed

@@ -1,0 +1,60 @@
+package lov
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/strakefs/strake/fs/extent"
+)
+
+// plannedBytes feeds reads of one size to a Reader. It returns how much was planned to be read ahead, and the furthest distance of that.
+func plannedBytes(offsets []uint64, size uint64, paged bool, perFile uint64) (total, furthest uint64) {
+	var r Reader
+	for _, off := range offsets {
+		plan := r.next(extent.Extent{Start: off, End: off + size}, paged, perFile)
+		total += uint64(plan.strides) * size
+		if !plan.window.Empty() {
+			total += plan.window.Len()
+			furthest = max(furthest, plan.window.End-(off+size))
+		}
+	}
+	return total, furthest
+}
+
+func inOrder(from, size uint64, count int) (offsets []uint64) {
+	for i := range uint64(count) {
+		offsets = append(offsets, from+i*size)
+	}
+	return offsets
+}
+
+func TestReadAheadFollowsTheAccess(t *testing.T) {
+	const mib, window = 1 << 20, 512 << 10
+	random := rand.New(rand.NewPCG(1, 1))
+	var scattered, twoStreams []uint64
+	for i := range uint64(200) {
+		scattered = append(scattered, random.Uint64N(1<<20)*mib)
+		twoStreams = append(twoStreams, i%2<<40+i/2*window)
+	}
+	for name, c := range map[string]struct {
+		offsets          []uint64
+		size, perFile    uint64
+		paged            bool
+		mostBytes        uint64
+		least, mostAhead uint64
+	}{
+		"scattered faults":       {offsets: scattered, size: window, paged: true, perFile: 64 * mib},
+		"a record of 2 MiB":      {offsets: inOrder(1<<30, window, 4), size: window, paged: true, perFile: 64 * mib},
+		"a record of 64 MiB":     {inOrder(1<<30, window, 128), window, 64 * mib, true, 80 * mib, 8 * mib, 16 * mib},
+		"a whole file":           {inOrder(0, window, 128), window, 16 * mib, true, 80 * mib, 15 * mib, 16 * mib},
+		"a whole file, no limit": {offsets: inOrder(0, window, 128), size: window, paged: true},
+		"two streams":            {twoStreams, window, 8 * mib, true, 108 * mib, 3 * mib, 4 * mib},
+		"small reads in order":   {inOrder(1<<30, 4096, 256), 4096, 64 * mib, false, 2 * mib, 128 << 10, 256 << 10},
+	} {
+		total, furthest := plannedBytes(c.offsets, c.size, c.paged, c.perFile)
+		if total > c.mostBytes || furthest < c.least || furthest > c.mostAhead {
+			t.Errorf("%s: %d bytes are read ahead, up to %d in front of the reader; want at most %d, and %d to %d",
+				name, total, furthest, c.mostBytes, c.least, c.mostAhead)
+		}
+	}
+}
