@@ -64,6 +64,8 @@ type Options struct {
 	Recovery func() []RecoveryTarget
 	// Jobs returns what the targets of this process did for each job, from memory. Nil on a process that has none.
 	Jobs func() []JobFigures
+	// JobReads tells what the mounts of this process have read for each job. nil: it has none.
+	JobReads func() []JobReads
 	// Quota returns the users, groups and projects that have a limit, at most limit of them, those nearest to it. It may ask targets, and must
 	// return when ctx ends. It is never called twice at a time, and only while somebody looks. Nil on a process without the master of quota.
 	Quota func(ctx context.Context, limit int) ([]QuotaID, error)
@@ -167,7 +169,7 @@ func New(opts Options) (*Server, error) {
 		dropped:     opts.Registry.Counter("dash.pages_dropped", "Pages dropped because they read the live feed too slowly."),
 		forecast:    func(sp *health.Space, now time.Time) *forecastView { return forecast(s.history, sp, now) },
 	}
-	s.feed.reporter = &reporter{feed: s.feed, self: opts.Self, jobs: opts.Jobs}
+	s.feed.reporter = &reporter{feed: s.feed, self: opts.Self, jobs: opts.Jobs, jobReads: opts.JobReads}
 	s.verdicts = Verdicts{feed: s.feed, turn: semaphore.NewWeighted(1)}
 	s.upkeep = upkeeper{do: opts.Manage, changeGroup: opts.ChangeGroup, admin: opts.Admin, self: s.feed.self, obey: s.obey, note: s.note}
 	s.snapshots = snapshotter{do: opts.Snapshots, setPermanent: s.setPermanent}

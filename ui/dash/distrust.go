@@ -36,7 +36,7 @@ func (r *report) take(w *Word, now time.Time) error {
 	if w.Client {
 		*r = report{Host: r.Host, Roles: []string{"client"}, Version: r.Version, SinceMs: r.SinceMs, AtMs: r.AtMs, Series: r.Series, Client: r.Client,
 			Tables: firstOf(r.Tables, reportClient), MoreTables: r.MoreTables, JobidVar: r.JobidVar, Events: r.Events, Findings: r.Findings,
-			Stalled: r.Stalled, Expiring: firstOf(r.Expiring, 2)}
+			Stalled: r.Stalled, Expiring: firstOf(r.Expiring, 2), JobReads: r.JobReads}
 		for i := range r.Findings {
 			if r.Findings[i].Severity == admin.Critical {
 				r.Findings[i].Severity = admin.Warning // one client's trouble is not critical for the file system
@@ -47,6 +47,7 @@ func (r *report) take(w *Word, now time.Time) error {
 		r.Client.Broken = firstOf(r.Client.Broken, maxBroken)
 	}
 	r.Findings, r.Resources, r.Jobs = firstOf(r.Findings, health.MaxFindings), firstOf(r.Resources, reportResources), firstOf(r.Jobs, reportJobs+1)
+	r.JobReads = firstOf(r.JobReads, reportJobReads)
 	r.Stalled = firstOf(r.Stalled, health.MaxStalls)
 	r.Namespaces = slices.DeleteFunc(r.Namespaces, func(ns map[string]any) bool { return ns == nil })
 	maps.DeleteFunc(r.Series, func(key string, v float64) bool {

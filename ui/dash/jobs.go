@@ -57,6 +57,11 @@ type jobView struct {
 	WaitedMs    int64          `json:"waitedMs,omitempty"` // for rate limits, all requests together
 	Waiting     *float64       `json:"waiting,omitempty"`  // how many requests have lately waited for one, on average
 	Operations  []jobOperation `json:"operations"`
+	// These three are the sums of the clients' JobReads. Flag says in a few words what the job wastes, if that is much.
+	UsedBytes   int64  `json:"usedBytes,omitempty"`
+	AgainBytes  int64  `json:"againBytes,omitempty"`
+	AroundBytes int64  `json:"aroundBytes,omitempty"`
+	Flag        string `json:"flag,omitempty"`
 }
 
 type jobOperation struct {
@@ -174,7 +179,8 @@ func topJobs(byName map[string]*jobView, limit int) []jobView {
 func (f *feed) allJobs(now time.Time) jobsView {
 	v := jobsView{AtMs: now.UnixMilli(), Health: admin.Health{Severity: admin.OK, Findings: []admin.Finding{}}}
 	byName := map[string]*jobView{}
-	for _, n := range f.everybody(now) {
+	all := f.everybody(now)
+	for _, n := range all {
 		if n.JobidVar != "" && (v.JobidVar == "" || n.Client != nil) {
 			v.JobidVar = n.JobidVar
 		}
@@ -187,13 +193,23 @@ func (f *feed) allJobs(now time.Time) jobsView {
 			addJob(byName, &j)
 		}
 	}
+	for _, n := range all {
+		for i := range n.JobReads {
+			if j := byName[n.JobReads[i].Job]; j != nil {
+				j.addReads(&n.JobReads[i])
+			}
+		}
+	}
 	v.Jobs = topJobs(byName, maxJobs)
+	v.Health.Findings = flagJobs(v.Jobs)
 	v.Limits = rateLimitsOf(f.registry)
 	switch {
 	case v.JobidVar == "disable" || v.JobidVar == "":
 		v.Health.Severity, v.Health.Title = admin.Hint, "Clients do not say which job asks: set jobid_var."
 	case len(v.Jobs) == 0:
 		v.Health.Severity, v.Health.Title = admin.Hint, "No job has done anything lately."
+	case len(v.Health.Findings) > 0:
+		v.Health.Severity, v.Health.Title = admin.Hint, v.Health.Findings[0].Title
 	default:
 		v.Health.Title = "Busiest: " + v.Jobs[0].title() + "."
 	}

@@ -84,6 +84,7 @@ type report struct {
 	Imports    []health.Import         `json:"imports,omitempty"` // of its targets; those of a client that do not work
 	Stalled    []health.StalledRequest `json:"stalled,omitempty"` // of its mounts
 	Jobs       []jobView               `json:"jobs,omitempty"`
+	JobReads   []JobReads              `json:"jobReads,omitempty"` // of its mounts
 	JobidVar   string                  `json:"jobidVar,omitempty"`
 	Events     []eventView             `json:"events,omitempty"`
 	Findings   []saidFinding           `json:"findings,omitempty"`
@@ -97,10 +98,11 @@ type saidFinding struct {
 
 // reporter makes this process's report, at most once each interval whoever asks.
 type reporter struct {
-	feed *feed
-	self func() (Self, bool)
-	jobs func() []JobFigures
-	cert atomic.Pointer[servedCert] // nil on loopback
+	feed     *feed
+	self     func() (Self, bool)
+	jobs     func() []JobFigures
+	jobReads func() []JobReads
+	cert     atomic.Pointer[servedCert] // nil on loopback
 
 	mu   sync.Mutex
 	last *report   // replaced, never changed; guarded by mu
@@ -180,6 +182,9 @@ func (r *reporter) make(self *Self, now time.Time) *report {
 	v.addTables(readTables(f.registry, now, false), len(tree.targets) > 0)
 	if r.jobs != nil {
 		v.Jobs = jobsOf(r.jobs(), &m, &r.before)
+	}
+	if r.jobReads != nil {
+		v.JobReads = largestReads(r.jobReads())
 	}
 	v.JobidVar = textAt(f.registry, "jobid_var")
 	events := f.registry.Events(0)

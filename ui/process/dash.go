@@ -29,6 +29,7 @@ func (p *Process) makeDash() error {
 		Cluster: v.view, Metrics: metrics.Handler(p.stats, p.log), Locks: p.contended, Paths: p.paths,
 		Recovery: p.recovery, Jobs: p.jobs, Quota: p.quota(), Grace: p.grace, SetQuota: p.setQuota(), QuotaOf: p.limitsOf, Browse: p.browse(),
 	}
+	o.JobReads = p.jobReads
 	o.Proxies = p.cfg.HTTPProxies
 	if p.cfg.HostMGS {
 		o.Permanent, o.Admin = p.setPermanent, dashAdmin{p}

@@ -20,3 +20,12 @@ func (p *Process) jobs() []dash.JobFigures {
 	}
 	return all
 }
+
+// jobReads gives the dashboard what the mounts of this process have read for each job.
+func (p *Process) jobReads() []dash.JobReads {
+	var all []dash.JobReads
+	for job, use := range p.mountJobs.Reads() {
+		all = append(all, dash.JobReads{Job: job, Used: int64(use.Used), Again: int64(use.Again), Around: int64(use.Around)})
+	}
+	return all
+}

@@ -58,7 +58,8 @@ type Process struct {
 	manager   atomic.Pointer[manage.Manager]    // nil unless the process hosts the MGS and has started
 	snapshots atomic.Pointer[snapadmin.Service] // nil as manager is
 
-	adminJobs admin.Jobs // filled by the node, and used by the dashboard
+	adminJobs admin.Jobs  // filled by the node, and used by the dashboard
+	mountJobs fusefs.Jobs // shared by the mounts
 }
 
 // closeLimit bounds the stop of what had started when a later part could not.
@@ -199,7 +200,7 @@ func (p *Process) startMounts(ctx context.Context, node *server.Node) error {
 // allMountOptions are in the order of the configuration, and share the process's caches.
 func (p *Process) allMountOptions(node *server.Node) (all []fs.Options) {
 	cache := newCache(memoryBytes())
-	budget, jobs := client.NewBudget(memoryBytes()), &fusefs.Jobs{}
+	budget, jobs := client.NewBudget(memoryBytes()), &p.mountJobs
 	jobs.Register(p.stats)
 	for i := range p.cfg.Mounts {
 		o := p.mountOptions(node, cache, i)
@@ -245,6 +246,9 @@ func (p *Process) mountOptions(node *server.Node, cache *osc.Cache, i int) fs.Op
 	o.NoDirAtime, o.WriteBack = m.Options.NoDirAtime, m.Options.WriteBack
 	if eager := m.Options.MaxEagerOSTs; eager.Set {
 		o.MaxEagerOSTs = &eager.Count
+	}
+	if ahead := m.Options.MaxReadAheadKiB; ahead.Set {
+		o.MaxReadAhead = new(int64(ahead.Count) << 10)
 	}
 	switch m.Options.Atime {
 	case config.AtimeNever:

@@ -413,6 +413,9 @@ export interface Inodes {
 }
 
 export interface Job {
+  againBytes?: number
+  aroundBytes?: number
+  flag?: string
   job: string
   lastMs: number
   operations: JobOperation[]
@@ -422,6 +425,7 @@ export interface Job {
   readBytes: number
   readPerSec?: number
   targets: number
+  usedBytes?: number
   waitedMs?: number
   waiting?: number
   writeBytes: number

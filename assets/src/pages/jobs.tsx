@@ -1,6 +1,7 @@
 import { Close, Details } from '../components/choice'
 import { ChangeButton, type Change } from '../components/dialog'
 import { Waiting } from '../components/panel'
+import { Status } from '../components/status'
 import { figure, link, share, Table, text, type Column } from '../components/table'
 import { Cell, Verdict } from '../components/verdict'
 import { api, send } from '../lib/api'
@@ -47,6 +48,7 @@ export function JobsPage() {
   const total = sum(jobs, (j) => j.opsPerSec)
   const columns: Column<Job>[] = [
     link('Job', 200, nameOf, (j) => here({ job: nameOf(j) })),
+    text('Flag', 170, (j) => j.flag, (j) => j.flag && <Status look="warn" word={j.flag} />),
     share('Share of requests', (j) => (total ? (j.opsPerSec ?? 0) / total : undefined), 2, 2),
     figure('Requests', (j) => j.opsPerSec, perSecond),
     figure('Reading', (j) => j.readPerSec, rate),
@@ -63,6 +65,7 @@ export function JobsPage() {
       <Verdict health={view.health} sub={`jobid_var is ${view.jobidVar || 'not known: no client reports'}. Pick a job to see its operations.`}>
         <Cell name="Jobs at work" value={jobs.filter((j) => j.opsPerSec).length} />
         <Cell name="Jobs over a limit" value={jobs.filter((j) => j.waiting).length} />
+        <Cell name="Jobs flagged" value={jobs.filter((j) => j.flag).length} />
         <Cell name="Requests" value={total} say={perSecond} />
         <Cell name="Reading" value={sum(jobs, (j) => j.readPerSec)} say={rate} />
         <Cell name="Writing" value={sum(jobs, (j) => j.writePerSec)} say={rate} />
