@@ -74,6 +74,10 @@ func operations() []operation {
 		{name: "writer cut off", weight: 2, share: 50, plan: (*run).cutOffWriter},
 		{name: "blackout", weight: 2, share: 60, plan: (*run).blackOut},
 		{name: "interrupted truncate", weight: 8, share: 60, plan: (*run).interruptTruncate},
+
+		{name: "idle writer", weight: 4, share: 70, ambushed: true, plan: (*run).idleWriter},
+		{name: "shared log", weight: 4, share: 60, ambushed: true, plan: (*run).sharedLog},
+		{name: "probe", weight: 4, share: 60, ambushed: true, plan: (*run).probe},
 	}
 }
 

@@ -66,6 +66,8 @@ func scenarios() map[string]scenario {
 		"rollback blames no file of the trash":           {hosts: 3, trash: true, run: (*run).rollBackUnderTrash},
 		"rollback repairs the history of empty objects":  {hosts: 3, run: (*run).rollBackEachOST},
 		"shard that was given up is not listed":          {hosts: 3, run: (*run).rollBackBesideLostDisk},
+		"what others may change is cached":               {hosts: 4, run: (*run).shareFiles},
+		"reader follows an evicted writer":               {hosts: 3, run: (*run).writeAfterEviction},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }

@@ -1,0 +1,223 @@
+//go:build !race
+
+package cluster_test
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/virtual"
+)
+
+// job is the process of one row of jobBudgets. It uses plain descriptors, since the runtime's poller would send requests of its own.
+type job struct {
+	t           *testing.T
+	here, there string
+	marks       *os.File
+}
+
+// counted runs the part of the job that counts.
+func (j *job) counted(part func()) {
+	mark := func() {
+		b := make([]byte, 1)
+		_, err := j.marks.Write(b)
+		must(j.t, err)
+		_, err = io.ReadFull(os.Stdin, b)
+		must(j.t, err)
+	}
+	mark()
+	part()
+	mark()
+}
+
+func (j *job) open(mount, name string, flags int) int {
+	fd, err := unix.Open(filepath.Join(mount, name), flags, 0o644)
+	must(j.t, err)
+	return fd
+}
+
+// write fills a file from its start, and closes it.
+func (j *job) write(mount, name string, size int) {
+	fd := j.open(mount, name, unix.O_WRONLY|unix.O_CREAT)
+	for left := size; left > 0; left -= mib {
+		_, err := unix.Write(fd, stepData(min(left, mib)))
+		must(j.t, err)
+	}
+	must(j.t, unix.Close(fd))
+}
+
+// pass reads a file of so many bytes in order, 4 KiB at a time.
+func (j *job) pass(fd, size int) {
+	b := make([]byte, 4096)
+	for off := 0; off < size; off += len(b) {
+		n, err := unix.Pread(fd, b, int64(off))
+		if n != min(len(b), size-off) || err != nil || b[n-1] != 'x' {
+			j.t.Fatalf("%d bytes at %d: %v", n, off, err)
+		}
+	}
+}
+
+func (j *job) read(mount, name string, size int) {
+	fd := j.open(mount, name, unix.O_RDONLY)
+	j.pass(fd, size)
+	must(j.t, unix.Close(fd))
+}
+
+func (j *job) mapping(mount, name string, size, flags int) []byte {
+	protection := unix.PROT_READ
+	if flags == unix.O_RDWR {
+		protection |= unix.PROT_WRITE
+	}
+	b, err := unix.Mmap(j.open(mount, name, flags), 0, size, protection, unix.MAP_SHARED)
+	must(j.t, err)
+	return b
+}
+
+func (j *job) load(mapping []byte, off int) {
+	if mapping[off] != 'x' {
+		j.t.Fatalf("byte %d is %d", off, mapping[off])
+	}
+}
+
+func (j *job) readAfterClose() {
+	const size = 8 * mib
+	j.write(j.there, "f", size)
+	j.counted(func() { j.read(j.here, "f", size) })
+}
+
+func (j *job) readBesideIdleWriter() {
+	const size = 8 * mib
+	j.write(j.there, "f", size)
+	j.open(j.there, "f", unix.O_RDWR)
+	j.read(j.here, "f", size)
+	j.counted(func() { j.read(j.here, "f", size) })
+}
+
+func (j *job) readThroughWritableHandle() {
+	const size = 4 * mib
+	j.write(j.there, "f", size)
+	j.open(j.there, "f", unix.O_RDWR)
+	fd := j.open(j.here, "f", unix.O_RDWR)
+	j.pass(fd, size)
+	j.counted(func() { j.pass(fd, size) })
+}
+
+// sampleOffset spreads the samples over a file of 32 MiB, in no order.
+func sampleOffset(sample int) int { return mib + sample*7%16*(2*mib-4096) }
+
+func (j *job) sampleMapping() {
+	j.write(j.there, "f", 32*mib)
+	mapping := j.mapping(j.here, "f", 32*mib, unix.O_RDONLY)
+	j.counted(func() {
+		for sample := range 16 {
+			j.load(mapping, sampleOffset(sample))
+		}
+	})
+}
+
+func (j *job) sampleWritableMappings() {
+	j.write(j.there, "f", 32*mib)
+	mappings := [][]byte{j.mapping(j.there, "f", 32*mib, unix.O_RDWR), j.mapping(j.here, "f", 32*mib, unix.O_RDWR)}
+	j.counted(func() {
+		for sample := range 4 * 16 { // Each mount has its own samples, and reads them four times.
+			j.load(mappings[sample%2], sampleOffset(sample))
+		}
+	})
+}
+
+func (j *job) keepPagesBusy() {
+	const size = 4 * mib
+	j.write(j.there, "f", size)
+	mapping := j.mapping(j.here, "f", size, unix.O_RDONLY)
+	touch := func() {
+		for off := 0; off < size; off += 4096 {
+			j.load(mapping, off)
+		}
+	}
+	touch()
+	j.counted(func() {
+		for range 8 { // Twice the age at which an unused lock goes.
+			time.Sleep(400 * time.Millisecond)
+			touch()
+		}
+	})
+}
+
+func (j *job) probeMissingNames() {
+	must(j.t, unix.Mkdir(filepath.Join(j.there, "lib"), 0o755))
+	probe := func() {
+		for i := range 50 {
+			if err := unix.Access(filepath.Join(j.here, "lib", fmt.Sprint(i, ".so")), unix.F_OK); err != unix.ENOENT {
+				j.t.Fatal(err)
+			}
+		}
+	}
+	probe()
+	probe()
+	j.write(j.here, "lib/own", 0) // A mount's own changes leave the other names absent.
+	must(j.t, unix.Fsync(j.open(j.here, "lib", unix.O_RDONLY)))
+	j.counted(probe)
+}
+
+func (j *job) statBelowBusyParent() {
+	must(j.t, os.MkdirAll(filepath.Join(j.there, "project/data"), 0o755))
+	j.write(j.there, "project/data/f", 0)
+	stat := func() { must(j.t, unix.Stat(filepath.Join(j.here, "project/data/f"), new(unix.Stat_t))) }
+	stat()
+	j.counted(func() {
+		for round := range 4 {
+			j.write(j.there, fmt.Sprint("project/log", round), 0)
+			for range 500 {
+				stat()
+			}
+		}
+	})
+}
+
+func (j *job) appendToSharedLog() {
+	wide := layout.Plain(4, mib)
+	must(j.t, unix.Setxattr(j.here, virtual.Layout, wide.Append(nil), 0))
+	j.write(j.here, "log", 8*mib)
+	logs := []int{j.open(j.here, "log", unix.O_WRONLY|unix.O_APPEND), j.open(j.there, "log", unix.O_WRONLY|unix.O_APPEND)}
+	j.counted(func() {
+		for line := range 100 {
+			_, err := unix.Write(logs[line%2], []byte("a line\n"))
+			must(j.t, err)
+		}
+	})
+}
+
+func (j *job) readOwnFiles() {
+	must(j.t, unix.Mkdir(filepath.Join(j.here, "stage"), 0o755))
+	sizeOf := func(file int) int { return []int{4096, 2 * mib}[file/100] }
+	const files = 104
+	for file := range files {
+		j.write(j.here, fmt.Sprint("stage/", file), sizeOf(file))
+	}
+	must(j.t, unix.Fsync(j.open(j.here, "stage", unix.O_RDONLY)))
+	j.counted(func() {
+		entries, err := os.ReadDir(filepath.Join(j.here, "stage"))
+		if err != nil || len(entries) != files {
+			j.t.Fatal(len(entries), err)
+		}
+		for file := range files {
+			j.read(j.here, fmt.Sprint("stage/", file), sizeOf(file))
+		}
+	})
+}
+
+func (j *job) createBesideLargeFiles() {
+	must(j.t, unix.Mkdir(filepath.Join(j.there, "old"), 0o755))
+	must(j.t, unix.Mkdir(filepath.Join(j.here, "new"), 0o755))
+	j.write(j.here, "new/first", 2*mib)
+	j.write(j.here, "old/first", 0) // It waits for the data, which tells the mount that it has neighbours.
+	j.write(j.here, "new/second", 2*mib)
+	j.counted(func() { j.write(j.here, "old/second", 0) })
+}
