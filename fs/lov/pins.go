@@ -230,8 +230,8 @@ func (f *File) pinOne(ctx context.Context, o *osc.Object, a osc.Ask, p *osc.Pin,
 // askRead and askWrite are what reads and writes ask for.
 func askRead(h *How) osc.Ask {
 	if h.Sole {
-		// A lock that had grown over the other clients' pages would take those away, and lose all of its own with the first recall.
-		return osc.Ask{Mode: ldlm.PW, Paged: true, Exact: true}
+		// A lock that has grown loses all its pages with the first recall. While nobody else wants the file it serves a truncate too.
+		return osc.Ask{Mode: ldlm.PW, Paged: true, ExactAgain: true}
 	}
 	return osc.Ask{Mode: ldlm.PR, Paged: h.Paged}
 }

@@ -33,6 +33,8 @@ type Ask struct {
 	Mapped bool
 	// Exact asks for no more than Extent.
 	Exact bool
+	// ExactAgain is Exact for all but the first such request for the object. A second one shows that another client has wanted a part.
+	ExactAgain bool
 	// LayoutGen is the generation of the caller's layout. A write lock is refused with status.Stale if the OST knows it to be outdated.
 	LayoutGen uint32
 }
@@ -82,7 +84,7 @@ func (o *Object) lockSlow(ctx context.Context, a Ask, p *Pin) error {
 	v := o.newCover()
 	r := lockcache.Request{Res: ldlm.ObjectRes(o.id), Mode: a.Mode, Extent: a.Extent, Data: v, Leaving: a.Paged || a.Mapped, LayoutGen: a.LayoutGen}
 	r.LeavingBriefly = a.Held && !a.Mapped
-	if a.Exact {
+	if a.Exact || a.ExactAgain && o.wasAsked.Swap(true) {
 		r.Flags = ldlm.NoExpansion
 	}
 	if a.Mapped {
