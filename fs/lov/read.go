@@ -174,6 +174,11 @@ func (v *view) readLockless(ctx context.Context, o *osc.Object, b []byte, c *lay
 	if n < len(b) && len(v.stripes) > 1 {
 		return 0, false, nil
 	}
+	if n < len(b) && !f.truth() { // The OST has locked just these bytes, and another client may have dirty ones behind them.
+		if s, err := v.glimpse(ctx); err != nil || s.Size > c.FileOffset+uint64(n) {
+			return 0, false, err
+		}
+	}
 	h.Uncached = !h.Direct
 	return n, true, nil
 }
