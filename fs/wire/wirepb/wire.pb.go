@@ -13518,9 +13518,11 @@ type Placement struct {
 	OnMdt       uint64 `protobuf:"varint,8,opt,name=on_mdt,json=onMdt,proto3" json:"on_mdt,omitempty"`
 	FileStripes uint32 `protobuf:"varint,9,opt,name=file_stripes,json=fileStripes,proto3" json:"file_stripes,omitempty"`
 	// The file's times at that moment, in nanoseconds since 1970.
-	Mtime         int64             `protobuf:"zigzag64,10,opt,name=mtime,proto3" json:"mtime,omitempty"`
-	Ctime         int64             `protobuf:"zigzag64,11,opt,name=ctime,proto3" json:"ctime,omitempty"`
-	Parity        *Placement_Parity `protobuf:"bytes,12,opt,name=parity,proto3" json:"parity,omitempty"`
+	Mtime  int64             `protobuf:"zigzag64,10,opt,name=mtime,proto3" json:"mtime,omitempty"`
+	Ctime  int64             `protobuf:"zigzag64,11,opt,name=ctime,proto3" json:"ctime,omitempty"`
+	Parity *Placement_Parity `protobuf:"bytes,12,opt,name=parity,proto3" json:"parity,omitempty"`
+	// data_id is the data ID of the file for which the object was rebuilt or moved, as a key of 16 bytes. A migration leaves it empty.
+	DataId        []byte `protobuf:"bytes,13,opt,name=data_id,json=dataId,proto3" json:"data_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13635,6 +13637,13 @@ func (x *Placement) GetCtime() int64 {
 func (x *Placement) GetParity() *Placement_Parity {
 	if x != nil {
 		return x.Parity
+	}
+	return nil
+}
+
+func (x *Placement) GetDataId() []byte {
+	if x != nil {
+		return x.DataId
 	}
 	return nil
 }
@@ -17377,7 +17386,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06blocks\x18\x03 \x01(\x04R\x06blocks\x124\n" +
-	"\tplacement\x18\x04 \x01(\v2\x16.strake.wire.PlacementR\tplacement\"\xf2\x03\n" +
+	"\tplacement\x18\x04 \x01(\v2\x16.strake.wire.PlacementR\tplacement\"\x8b\x04\n" +
 	"\tPlacement\x12\x1a\n" +
 	"\bcomplete\x18\x01 \x01(\bR\bcomplete\x12\x16\n" +
 	"\x06mirror\x18\x02 \x01(\rR\x06mirror\x12\x14\n" +
@@ -17392,7 +17401,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x05mtime\x18\n" +
 	" \x01(\x12R\x05mtime\x12\x14\n" +
 	"\x05ctime\x18\v \x01(\x12R\x05ctime\x125\n" +
-	"\x06parity\x18\f \x01(\v2\x1d.strake.wire.Placement.ParityR\x06parity\x1a\x84\x01\n" +
+	"\x06parity\x18\f \x01(\v2\x1d.strake.wire.Placement.ParityR\x06parity\x12\x17\n" +
+	"\adata_id\x18\r \x01(\fR\x06dataId\x1a\x84\x01\n" +
 	"\x06Parity\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\rR\x04data\x12\x16\n" +
 	"\x06parity\x18\x02 \x01(\rR\x06parity\x12\x19\n" +

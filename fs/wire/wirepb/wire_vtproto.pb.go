@@ -11713,6 +11713,13 @@ func (m *Placement) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.DataId) > 0 {
+		i -= len(m.DataId)
+		copy(dAtA[i:], m.DataId)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.DataId)))
+		i--
+		dAtA[i] = 0x6a
+	}
 	if m.Parity != nil {
 		size, err := m.Parity.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -17779,7 +17786,9 @@ var vtprotoPool_Placement = sync.Pool{
 func (m *Placement) ResetVT() {
 	if m != nil {
 		m.Parity.ReturnToVTPool()
+		f0 := m.DataId[:0]
 		m.Reset()
+		m.DataId = f0
 	}
 }
 func (m *Placement) ReturnToVTPool() {
@@ -23190,6 +23199,10 @@ func (m *Placement) SizeVT() (n int) {
 	}
 	if m.Parity != nil {
 		l = m.Parity.SizeVT()
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	l = len(m.DataId)
+	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
@@ -54303,6 +54316,40 @@ func (m *Placement) UnmarshalVT(dAtA []byte) error {
 			}
 			if err := m.Parity.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
+			}
+			iNdEx = postIndex
+		case 13:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DataId", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.DataId = append(m.DataId[:0], dAtA[iNdEx:postIndex]...)
+			if m.DataId == nil {
+				m.DataId = []byte{}
 			}
 			iNdEx = postIndex
 		default:

@@ -106,6 +106,8 @@ type File struct {
 	// Attr has the FID, the owner and the times. Size and Blocks are those of the last report unless SizeValid.
 	attr.Attr
 	Layout layout.Layout
+	// DataID is that of the inode: see record.Inode.DataID.
+	DataID fid.FID
 	// Writers says that a client may write the file, or is about to. OldClients says that one without
 	// wire.FeatureMirror may have it open.
 	Writers, OldClients bool
@@ -201,7 +203,7 @@ func (g *Files) read(t *mdd.Txn, f fid.FID, n *record.Inode) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	file := &File{Attr: n.Attr, Writers: g.hasWriters(f), readAt: now}
+	file := &File{Attr: n.Attr, DataID: n.DataID(), Writers: g.hasWriters(f), readAt: now}
 	file.OldClients = g.o.OldClients(f, layout.IsMirrored(n.Layout))
 	if watched {
 		file.Adopted = p.adopted

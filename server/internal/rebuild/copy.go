@@ -165,7 +165,14 @@ func (x situation) complete(source layout.Stripe, target layout.Copy) {
 // placement describes the target of a copy pass.
 func (p *pass) placement() *wirepb.Placement {
 	component, target := p.file.Layout.FindCopy(p.members[1].Stripe)
-	return osp.PlacementOf(&p.file.Attr, &p.file.Layout, component, *target)
+	return p.placementOf(component, *target)
+}
+
+// placementOf describes an object that the pass fills for component c.
+func (p *pass) placementOf(c *layout.Component, object layout.Copy) *wirepb.Placement {
+	placement := osp.PlacementOf(&p.file.Attr, &p.file.Layout, c, object)
+	placement.DataId = p.file.DataID.AppendKey(nil)
+	return placement
 }
 
 // markComplete stores in the target of a copy pass that it has all data. That has to be on disk before the copy that

@@ -264,8 +264,9 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 			if o.placement.GetParity() != nil {
 				continue
 			}
-			// A migration changes the ctime, and its objects do not have the history of the file.
-			now.Foreign = now.Foreign || o.placement != nil && o.placement.Ctime != file.Ctime.Go().UnixNano()
+			if o.placement != nil && !o.hasHistoryOf(file) {
+				now.Foreign = true
+			}
 			if _, c := l.FindCopy(o.Stripe); c != nil {
 				c.Since = l.Gen
 			}

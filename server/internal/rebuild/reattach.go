@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/heal"
@@ -39,6 +40,15 @@ func (o orphan) writtenSince(file *heal.File) bool {
 func (o orphan) overtaken(file *heal.File) bool {
 	p := o.placement
 	return file.Mtime.Go().UnixNano() != p.Mtime && file.Mtime != o.mtime && file.Ctime.Go().UnixNano() > p.Ctime
+}
+
+// hasHistoryOf reports whether the orphan has the history that the file's snapshots read. A rebuild or a move passes that on, and a
+// migration does not. Without a data ID, as from a migration or from 0.3.0, only an equal ctime rules a migration out.
+func (o orphan) hasHistoryOf(file *heal.File) bool {
+	if id, err := fid.FromKey(o.placement.DataId); err == nil {
+		return id == file.DataID
+	}
+	return o.placement.Ctime == file.Ctime.Go().UnixNano()
 }
 
 // reattachment is all that decides about one file.

@@ -151,9 +151,10 @@ func (p *pass) finishShard(ctx context.Context, c *layout.Component, m *member) 
 	if err != nil {
 		return err
 	}
-	placement := osp.PlacementOf(&p.file.Attr, &p.file.Layout, c, m.Copy)
+	placement := p.placementOf(c, m.Copy)
 	placement.Complete = true
 	if c.IsParity(m.Index) {
+		placement.DataId = nil // Parity has no history, and its lengths need the room.
 		placement.Parity = parityOf(c, c.SetOf(m.Index))
 	}
 	_, err = m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT, Placement: placement, Uid: p.file.UID, Gid: p.file.GID, Project: p.file.ProjID})

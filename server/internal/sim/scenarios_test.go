@@ -56,6 +56,7 @@ func scenarios() map[string]scenario {
 		"room in the trash counts for all":               {hosts: 3, trash: true, run: (*run).workBesideFullTrash},
 		"unreadable file is replaced under a snapshot":   {hosts: 5, run: (*run).replaceUnreadable},
 		"restore finds a thaw behind a migration":        {hosts: 3, run: (*run).restoreAfterThawAndMigration},
+		"restore finds the history of a moved copy":      {hosts: 3, trash: true, run: (*run).restoreAfterChangeAndDrain},
 		"restore takes back a keeper's objects":          {hosts: 3, run: (*run).restoreAfterEmptying},
 		"power cut hides no bytes behind a size":         {hosts: 3, run: (*run).shortenAndCutPower},
 		"interrupted O_TRUNC hides no bytes":             {hosts: 3, run: (*run).interruptEmptying},
@@ -429,6 +430,22 @@ func (r *run) restoreAfterThawAndMigration() {
 	time.Sleep(quietTime)
 	r.restoreWithout(nil, nil)
 	r.readSnapshotsEarly()
+}
+
+// restoreAfterChangeAndDrain has new copies of files that have another ctime than in the backup, although they were not migrated.
+func (r *run) restoreAfterChangeAndDrain() {
+	paths := r.putFiles(6, striping{stripes: 1, copies: 2})
+	r.takeSnapshot()
+	r.backUp()()
+	for _, at := range paths[:3] {
+		r.overwrite(at)
+	}
+	r.unlinkFiles(paths[3:])
+	r.succeed("drain", r.mds().drain(r.hosts[1].ost, admin.Move).Err)
+	r.restoreWithout(nil, nil)
+	for _, i := range r.model.Snapshots[0].Tree {
+		i.Trust = model.Sound // The model does not know that a change has left the objects in place.
+	}
 }
 
 func (r *run) restoreAfterEmptying() {
