@@ -75,6 +75,7 @@ func (v *cover) asked(g *Glimpse, size uint64, own changed) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.lvb.Mtime = max(v.lvb.Mtime, nanoseconds(g.Mtime))
+	v.lvb.Ctime = max(v.lvb.Ctime, nanoseconds(g.Ctime))
 	v.countLocked(g.Blocks, g.BlocksAt)
 	v.settleLocked(size, own)
 }

@@ -153,6 +153,7 @@ func (o *Object) ask(ctx context.Context) (Glimpse, error) {
 		Size: r.Size, Blocks: r.Blocks, BlocksAt: r.BlocksAt, Exists: r.Exists,
 		Mtime: attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec},
 	}
+	g.Ctime = g.Mtime // The reply has no ctime. An OST always moves the two together.
 	o.saw(&g)
 	return g, nil
 }
