@@ -162,6 +162,7 @@ type Handler struct {
 	periods     *heal.Periods
 	oldHolders  oldHolders
 	lostWriters lostWriters
+	lostOpens   lostOpens
 	trash       *trash.Trash
 	delegations delegations
 	copies      atomic.Int64 // default_copies
@@ -265,6 +266,9 @@ func (h *Handler) start() (err error) {
 	if err := h.ns.Snapshots.Load(h.dev, h.ns.Tables.History()); err != nil {
 		return err
 	}
+	if h.lostOpens.atStart, err = h.openedInSlots(); err != nil {
+		return err
+	}
 	if err := h.ns.LoadUsage(); err != nil {
 		return err
 	}
@@ -308,6 +312,7 @@ func (h *Handler) Close(ctx context.Context) error {
 	h.ldlm.Close() // Ends what waits for locks.
 	h.changes.Wait()
 	h.suspects.done.Wait()
+	defer h.lostOpens.expiring.Wait() // After the target, whose recovery starts it.
 	return h.target.Close(ctx)
 }
 

@@ -41,6 +41,11 @@ const orphanBatch = 128
 
 // endReplay removes what an earlier life left without a name and nobody has handed back.
 func (h *Handler) endReplay() error {
+	inSlots, err := h.openedInSlots() // An evicted client has none.
+	if err != nil {
+		return err
+	}
+	lost := &h.lostOpens
 	e := env.New()
 	var from []byte
 	removed, kept := 0, 0
@@ -57,9 +62,13 @@ func (h *Handler) endReplay() error {
 			}
 			from = append(append(from[:0], key...), 0)
 			seen++
-			if h.opens.count(f) > 0 {
+			switch {
+			case h.opens.count(f) > 0:
 				kept++
-			} else {
+			case inSlots[f] && lost.atStart[f]:
+				kept++
+				lost.orphans = append(lost.orphans, f)
+			default:
 				batch = append(batch, f)
 			}
 			return seen < orphanBatch
@@ -78,6 +87,10 @@ func (h *Handler) endReplay() error {
 		}
 	}
 	h.ns.Orphans.Set(int64(kept))
+	lost.atStart = nil
+	if len(lost.orphans) > 0 {
+		lost.expiring.Go(h.expireOrphans)
+	}
 	if removed+kept > 0 {
 		h.log.Info("removed what was unlinked while open", "target", h.o.Name, "inodes", removed, "open", kept)
 	}
@@ -112,6 +125,7 @@ func (h *Handler) removeBatch(batch []fid.FID) error {
 		}
 		o.Txn.Tx.Delete(h.tables.Orphan, f.AppendKey(o.Env.Alloc(fid.KeySize)[:0]))
 		if err == nil && n.IsOrphan() {
+			h.ns.Orphans.Add(-1)
 			if err := o.Txn.Destroy(&n); err != nil {
 				return err
 			}

@@ -155,6 +155,9 @@ func reopens(t *testing.T, committed bool) {
 		t.Fatalf("%v %v", r, err)
 	}
 	checkDevice(t, c.dev)
+	if committed { // The reply to the create is still in its slot.
+		wantKind(t, "removal", c.h.removeUnclaimed(), status.OK)
+	}
 	if _, err := a.getattr(fidOf(dropped.Attr)); status.Of(err) != status.Stale {
 		t.Errorf("an orphan that nobody has open: %v", err)
 	}

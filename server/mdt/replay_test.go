@@ -454,6 +454,10 @@ func replayEverything(t *testing.T, c *cluster, seed uint64, crashes int) {
 	if t.Failed() {
 		t.FailNow()
 	}
+	wantKind(t, "orphans that slots have opened", c.h.removeUnclaimed(), status.OK)
+	if err := c.dev.Commit(); err != nil {
+		t.Fatal(err)
+	}
 	compareDumps(t, was, dump(t, c.dev))
 	checkDevice(t, c.dev)
 	if now := c.lastUsed(); !slices.Equal(now, objects) {
