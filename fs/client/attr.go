@@ -52,11 +52,12 @@ func (c *Client) cachedAttr(f fid.FID, a *attr.Attr) bool {
 		c.atimes.complete(a)
 	}
 	if hit && a.IsFile() {
+		lacksBlocks := false
 		if in := c.find(f.Ino()); in != nil {
-			in.complete(a)
+			lacksBlocks = in.complete(a)
 			c.put(in)
 		}
-		hit = a.SizeValid && !a.Volatile
+		hit = a.SizeValid && !lacksBlocks
 	}
 	c.meta.Count(hit)
 	return hit

@@ -264,6 +264,7 @@ func (h *Handle) writeAt(ctx context.Context, w *Write, t attr.Time) (int, error
 // hold the page that they begin in. The pages of a paged append are its caller's to drop.
 func (h *Handle) appendTo(ctx context.Context, w *Write, t attr.Time) (n int, err error) {
 	o := writing{append: true, end: w.End, mtime: t, how: lov.How{Direct: w.Direct, Exempt: w.Exempt && !h.squashed}}
+	o.how.LikelyEnd = w.Offset // The kernel's size.
 	if w.End != nil {
 		n, err = h.put(ctx, w.Data, &o)
 	} else if err = h.in.io.lock(ctx); err == nil {

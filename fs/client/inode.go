@@ -362,8 +362,9 @@ func (c *Client) openData(e *mdc.Entry) (*lov.File, error) {
 	return f, nil
 }
 
-// complete puts what this mount knows better into attributes that the MDT answered with.
-func (in *inode) complete(a *attr.Attr) {
+// complete puts what this mount knows better into attributes that the MDT answered with. lacksBlocks says that an OST has to be asked for
+// the blocks. Those of dirty data are a guess that no server could improve.
+func (in *inode) complete(a *attr.Attr) (lacksBlocks bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.knowsLocked() {
@@ -371,8 +372,10 @@ func (in *inode) complete(a *attr.Attr) {
 		u := in.file.Usage()
 		a.Size, a.Blocks, a.SizeValid = in.file.Size(), u.Blocks+in.file.HeadBlocks(), true
 		a.Volatile = u.Guessed || !u.Sure
+		lacksBlocks = !u.Sure
 	}
 	in.times.complete(a)
+	return lacksBlocks
 }
 
 // wrote notes a change of the data at time t.

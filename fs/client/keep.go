@@ -74,10 +74,12 @@ func (c *Client) WaitingPages(f fid.FID) []extent.Extent { return c.data.Waiting
 // HasPagedReaders reports whether the handle's file is open for reads through the kernel's pages.
 func (h *Handle) HasPagedReaders() bool { return h.in.pagedReaders.Load() > 0 }
 
-// SparePages is UsePages for a handle whose calls go past the pages. Those that other handles use stay.
+// SparePages is UsePages for a handle whose calls go past the pages. Those that other handles use stay. So do those of earlier handles
+// if this one has joined other writers, since it may never write.
 func (h *Handle) SparePages() (keep bool) {
 	h.in.refills.ExpectSilentDrops()
-	if keep = h.in.followed.Load(); keep {
+	keep = h.in.followed.Load() || h.joined && h.c.meta.HasPages(h.in.fid)
+	if keep {
 		h.in.filled.Store(true)
 	}
 	return keep

@@ -54,6 +54,9 @@ func (c *Client) askEntry(ctx context.Context, who *mdc.Caller, parent fid.FID, 
 	if err := c.mdts.Of(parent).MDC.Lookup(ctx, who, parent, entry, e); err != nil {
 		if status.Of(err) == status.NotExist {
 			c.meta.KeepAbsent(&dir, at)
+			if c.meta.WantsNames(&dir) {
+				c.learnNames(ctx, who, parent)
+			}
 		}
 		if errors.Is(err, mdc.ErrDamagedInode) {
 			*a = e.Attr

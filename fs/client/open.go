@@ -65,6 +65,7 @@ func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening
 	if writable(flags) {
 		e.Upgrade = in.mdt.Locks.DataLock(ldlm.InodeRes(f))
 	}
+	joins := in.joinsSoFar()
 	err := c.meta.Opens.WithRoom(ctx, func() error { return in.mdt.MDC.Open(ctx, who, f, flags, e) })
 	if err == nil && e.Attr.FID != f {
 		err = status.Errorf(status.Protocol, "client: open of %v was answered for %v", f, e.Attr.FID)
@@ -72,6 +73,9 @@ func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening
 	if err != nil {
 		c.put(in)
 		return nil, err
+	}
+	if e.OtherWriters == wire.WritersNone {
+		in.endJoins(joins)
 	}
 	if changes {
 		c.meta.KeepChange(&k, e, metacache.Entry{})
@@ -196,6 +200,9 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	}
 	if err == nil && flags&syscall.O_ACCMODE == syscall.O_RDWR {
 		err = in.allowMappings(ctx, e, e.Created || o.adopted)
+	}
+	if err == nil && o.mayBeIdle && h.write {
+		err = in.resume(ctx, e) // The MDT may take this writer for gone, and would not have later writers join it.
 	}
 	if err == nil && trunc {
 		err = c.truncateAnnounced(ctx, in, e, 0)

@@ -85,14 +85,22 @@ func (in *inode) endChange() {
 	in.writer.changes--
 }
 
+// resume makes an idle writer active, as beginChange does.
+func (in *inode) resume(ctx context.Context, e *mdc.Entry) error {
+	if err := in.beginChange(ctx, e); err != nil {
+		return err
+	}
+	in.endChange()
+	return nil
+}
+
 // noteClose notes a close(2) that has written the file back. stored says that mapped pages were among the data. Their write-back sends
 // no RESUME, since the recall of an OST's lock may be waiting for it, so other clients may still have the old mtime.
 func (in *inode) noteClose(ctx context.Context, stored bool) error {
 	if stored {
-		if err := in.beginChange(ctx, nil); err != nil {
+		if err := in.resume(ctx, nil); err != nil {
 			return err
 		}
-		in.endChange()
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()

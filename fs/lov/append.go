@@ -11,7 +11,7 @@ import (
 
 // Append writes data, one piece behind the other, at the end of the file as it is when nobody else can change it, and returns
 // where that was and how many bytes were accepted. It is one with respect to every other call of every client. Otherwise as
-// Write. It locks all objects from start to end. Where other clients append too, only those that get bytes are locked for writing: the read
+// Write. It locks all objects from start to end. Only those that get bytes are locked for writing: the read
 // locks on the others keep the size still, and stay cached on every client.
 func (f *File) Append(ctx context.Context, data [][]byte, mtime attr.Time, h How) (off uint64, n int, err error) {
 	if err := f.TakeError(); err != nil {
@@ -27,17 +27,20 @@ func (f *File) Append(ctx context.Context, data [][]byte, mtime attr.Time, h How
 	}
 	need := extent.Extent{}
 	expected := f.Size()
+	if !f.truth() {
+		expected = max(expected, h.LikelyEnd)
+	}
 	for short, guesses := false, 0; ; {
 		if w.v, err = f.use(ctx, need, extent.Extent{}); err != nil {
 			return 0, 0, err
 		}
-		locked, written := w.v.stripes, extent.Extent{End: extent.EOF}
+		locked, target := w.v.stripes, extent.Extent{End: extent.EOF}
 		if short || expected < w.v.prefixEnd {
 			locked = w.v.objects
-		} else if guesses < endGuesses && !f.truth() {
-			written = extent.Extent{Start: expected, End: expected + w.n}
+		} else if guesses < endGuesses {
+			target = extent.Extent{Start: expected, End: expected + w.n}
 		}
-		n, err = w.append(ctx, locked, written, &need)
+		n, err = w.append(ctx, locked, target, &need)
 		f.done(w.v)
 		if errors.Is(err, errEndMoved) {
 			expected = w.off
@@ -62,15 +65,16 @@ var errEndMoved = errors.New("lov: the file ends on another object")
 // endGuesses is how often an append guesses where the file ends, before it locks all objects for writing.
 const endGuesses = 2
 
-// append locks slots, those with bytes of written for writing, and writes at the end of the file, unless it finds that objects are missing there: then need says where, and otherwise it is empty.
-func (w *writing) append(ctx context.Context, slots []slot, written extent.Extent, need *extent.Extent) (n int, err error) {
+// append locks slots and writes at the end of the file. The slots with bytes of target get write locks, and the others read locks.
+// If it finds that objects are missing there, need says where, and otherwise need is empty.
+func (w *writing) append(ctx context.Context, slots []slot, target extent.Extent, need *extent.Extent) (n int, err error) {
 	*need = extent.Extent{}
 	p := w.v.takePins()
 	defer p.give()
 	p.all(slots)
 	for i := range p.list {
 		sp := &p.list[i]
-		sp.sizeOnly = written.End != extent.EOF && !sp.c.Coded() && sp.extentOf(written).Empty()
+		sp.sizeOnly = target.End != extent.EOF && !sp.c.Coded() && sp.extentOf(target).Empty()
 	}
 	if err := p.lock(ctx, askWrite, extent.Extent{}); err != nil {
 		return 0, err

@@ -19,6 +19,8 @@ type How struct {
 	Mapped bool
 	// Exempt: limits of space do not count.
 	Exempt bool
+	// LikelyEnd is where the caller of an Append has last seen the file end, or 0. A wrong one costs only requests.
+	LikelyEnd uint64
 	// Standing is asked by a write once its locks are pinned, right before its bytes are taken; nil: nobody.
 	Standing Standing
 	// Reader is the open file's reading, for read-ahead; nil is one that all such calls on the file share.

@@ -231,7 +231,7 @@ func (f *File) pinOne(ctx context.Context, o *osc.Object, a osc.Ask, p *osc.Pin,
 func askRead(h *How) osc.Ask {
 	if h.Sole {
 		// A lock that has grown loses all its pages with the first recall. While nobody else wants the file it serves a truncate too.
-		return osc.Ask{Mode: ldlm.PW, Paged: true, ExactAgain: true}
+		return osc.Ask{Mode: ldlm.PW, Paged: true, ExactAfterFirst: true}
 	}
 	return osc.Ask{Mode: ldlm.PR, Paged: h.Paged}
 }

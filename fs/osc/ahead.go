@@ -60,7 +60,15 @@ func (o *Object) StartRead(a AheadAsk) Ahead {
 	if !o.TryLock(ldlm.PR, a.Extent, &pin) {
 		return AheadNoLock
 	}
+	if a.Keep {
+		a.Extent = wholePages(a.Extent).Intersect(pin.extent)
+	}
 	return o.startAhead(&run{e: a.Extent, keep: a.Keep}, &pin, a.Limit)
+}
+
+// wholePages widens the extent of a run that is to be kept. A shorter run would take more memory than it is charged.
+func wholePages(e extent.Extent) extent.Extent {
+	return extent.Extent{Start: e.Start &^ (smallBytes - 1), End: (e.End + smallBytes - 1) &^ (smallBytes - 1)}
 }
 
 // readsNear reports whether this client reads the OST's files directly.
@@ -148,7 +156,7 @@ func (o *Object) startAhead(r *run, held *Pin, limit int64) Ahead {
 
 // ReadAndKeep is Read under a pin that also leaves the whole pages of the bytes in memory, within limit.
 func (o *Object) ReadAndKeep(ctx context.Context, b []byte, off uint64, pin *Pin, limit int64) error {
-	pages := extent.Extent{Start: off &^ (smallBytes - 1), End: (off + uint64(len(b)) + smallBytes - 1) &^ (smallBytes - 1)}
+	pages := wholePages(extent.Extent{Start: off, End: off + uint64(len(b))})
 	if pin.Handle() == 0 || pin.leaving || o.osc.readsNear() || o.Dirty() > 0 {
 		return o.Read(ctx, b, off, pin.Handle())
 	}

@@ -63,7 +63,7 @@ type Object struct {
 	isCopy, excused, abandoned atomic.Bool
 	// lockedAhead is when LockAhead has asked last, in Unix nanoseconds.
 	lockedAhead atomic.Int64
-	// wasAsked says that a lock was requested with Ask.ExactAgain.
+	// wasAsked says that a lock was requested with Ask.ExactAfterFirst.
 	wasAsked atomic.Bool
 	// reserved is set from Reserve to EndReservation.
 	reserved atomic.Bool

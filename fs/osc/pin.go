@@ -31,10 +31,9 @@ type Ask struct {
 	Held bool
 	// Mapped: a WRITE of mapped pages. It is served under a read lock on its way back too; see Object.Lock.
 	Mapped bool
-	// Exact asks for no more than Extent.
-	Exact bool
-	// ExactAgain is Exact for all but the first such request for the object. A second one shows that another client has wanted a part.
-	ExactAgain bool
+	// ExactAfterFirst asks for no more than Extent, except in the first such request for the object. A second request shows that another
+	// client has wanted a part.
+	ExactAfterFirst bool
 	// LayoutGen is the generation of the caller's layout. A write lock is refused with status.Stale if the OST knows it to be outdated.
 	LayoutGen uint32
 }
@@ -84,7 +83,7 @@ func (o *Object) lockSlow(ctx context.Context, a Ask, p *Pin) error {
 	v := o.newCover()
 	r := lockcache.Request{Res: ldlm.ObjectRes(o.id), Mode: a.Mode, Extent: a.Extent, Data: v, Leaving: a.Paged || a.Mapped, LayoutGen: a.LayoutGen}
 	r.LeavingBriefly = a.Held && !a.Mapped
-	if a.Exact || a.ExactAgain && o.wasAsked.Swap(true) {
+	if a.ExactAfterFirst && o.wasAsked.Swap(true) {
 		r.Flags = ldlm.NoExpansion
 	}
 	if a.Mapped {

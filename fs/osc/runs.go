@@ -16,9 +16,8 @@ import (
 // They take memory of the Cache only where no writer waits for it.
 
 const (
-	// unreadLife is how long a run waits for its reader, and keptLife how long one stays after its last use.
+	// unreadLife is how long a run waits for its reader. A kept one stays until its lock goes or its memory is needed.
 	unreadLife = 15 * time.Second
-	keptLife   = time.Minute
 	// pooledRunBytes is the size of a stream's runs, whose buffers are used again.
 	pooledRunBytes = 1 << 20
 )
@@ -62,11 +61,11 @@ type aheads struct {
 	// unread and kept have each run in the order of since. guarded by mu
 	unread, kept list.List
 	sending      int         // guarded by mu
-	sweeper      *time.Timer // nil without runs; guarded by mu
+	sweeper      *time.Timer // nil without unread runs; guarded by mu
 }
 
-// firstBehind is the index of the first of runs that ends behind an offset.
-func firstBehind(runs []*run, off uint64) int {
+// firstEndingAfter is the index of the first of runs that ends after an offset.
+func firstEndingAfter(runs []*run, off uint64) int {
 	i, _ := slices.BinarySearchFunc(runs, off, func(r *run, off uint64) int {
 		if r.e.End <= off {
 			return -1
@@ -79,7 +78,7 @@ func firstBehind(runs []*run, off uint64) int {
 // missingLocked shortens e to what a new run has to cover. That may replace kept runs, but no others.
 func (s *aheads) missingLocked(id fid.ObjectID, e extent.Extent) extent.Extent {
 	runs := s.of[id]
-	for _, r := range runs[firstBehind(runs, e.Start):] {
+	for _, r := range runs[firstEndingAfter(runs, e.Start):] {
 		switch {
 		case e.Empty() || r.e.Start >= e.End:
 			return e
@@ -125,7 +124,7 @@ func (s *aheads) tryBegin(r *run, limit int64, senders int) Ahead {
 		s.of = map[fid.ObjectID][]*run{}
 	}
 	runs := s.of[r.id]
-	s.of[r.id] = slices.Insert(runs, firstBehind(runs, r.e.Start), r)
+	s.of[r.id] = slices.Insert(runs, firstEndingAfter(runs, r.e.Start), r)
 	r.ready = make(chan struct{})
 	r.since = time.Now()
 	r.place = s.unread.PushBack(r)
@@ -157,7 +156,7 @@ func (s *aheads) use(id fid.ObjectID, off uint64) *run {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	runs := s.of[id]
-	i := firstBehind(runs, off)
+	i := firstEndingAfter(runs, off)
 	if i == len(runs) || runs[i].e.Start > off {
 		return nil
 	}
@@ -215,7 +214,7 @@ func (s *aheads) removeLocked(r *run) {
 		return
 	}
 	runs := s.of[r.id]
-	i := firstBehind(runs, r.e.Start)
+	i := firstEndingAfter(runs, r.e.Start)
 	s.unlistLocked(r)
 	s.storeLocked(r.id, slices.Delete(runs, i, i+1))
 }
@@ -266,7 +265,7 @@ func (s *aheads) drop(id fid.ObjectID, e extent.Extent) {
 
 func (s *aheads) dropLocked(id fid.ObjectID, e extent.Extent) {
 	runs := s.of[id]
-	first := firstBehind(runs, e.Start)
+	first := firstEndingAfter(runs, e.Start)
 	end := first
 	for ; end < len(runs) && runs[end].e.Start < e.End; end++ {
 		s.unlistLocked(runs[end])
@@ -309,18 +308,14 @@ func (s *aheads) evictOldest() {
 	}
 }
 
-// sweep forgets the runs whose time is over, and runs again while there are any.
+// sweep forgets the unread runs whose time is over, and runs again while there are any.
 func (s *aheads) sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	expire := func(runs *list.List, life time.Duration) {
-		for first := runs.Front(); first != nil && time.Since(first.Value.(*run).since) >= life; first = runs.Front() {
-			s.removeLocked(first.Value.(*run))
-		}
+	for first := s.unread.Front(); first != nil && time.Since(first.Value.(*run).since) >= unreadLife; first = s.unread.Front() {
+		s.removeLocked(first.Value.(*run))
 	}
-	expire(&s.unread, unreadLife)
-	expire(&s.kept, keptLife)
-	if s.n.Load() == 0 {
+	if s.unread.Len() == 0 {
 		s.sweeper = nil
 		return
 	}

@@ -76,6 +76,20 @@ func (n *Set) Begin(dir uint64) {
 	}
 }
 
+// Fill starts knowing a directory that has these names, unless it is known already or there is no room.
+func (n *Set) Fill(dir uint64, names []string) {
+	set := make(map[uint64]uint32, len(names))
+	for _, name := range names {
+		set[maphash.String(n.seed, name)]++
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.total+len(set) < n.max && n.dirs[dir] == nil {
+		n.dirs[dir] = set
+		n.total += len(set) + 1
+	}
+}
+
 // ForgetIf stops knowing each directory for which lost reports true.
 func (n *Set) ForgetIf(lost func(dir uint64) bool) {
 	n.mu.Lock()

@@ -28,13 +28,13 @@ func TestClosesWaitForTheirDataWhileNeighboursWork(t *testing.T) {
 	var n neighbours
 	now := time.Unix(1000, 0)
 	n.changed(now, heldUpTime/2)
-	if n.sufferFromData(now) {
+	if n.closeMustWait(now) {
 		t.Error("a short wait has changed how files are closed")
 	}
 	n.changed(now, heldUpTime)
 	now = now.Add(neighbourTime / 2)
 	n.changed(now, 0)
-	if !n.sufferFromData(now.Add(neighbourTime-time.Second)) || n.sufferFromData(now.Add(neighbourTime)) {
+	if !n.closeMustWait(now.Add(neighbourTime-time.Second)) || n.closeMustWait(now.Add(neighbourTime)) {
 		t.Error("closes must wait until neighbourTime after the neighbour's last change")
 	}
 }

@@ -79,7 +79,7 @@ func (f *deferredOpen) extend(ctx context.Context, offset, size uint64, write fu
 func (f *deferredOpen) mayBecomeLargeLocked() (after uint64, ok bool) {
 	c, n := f.c, f.n
 	dir := c.tree.inodes[n.at.dir]
-	if f.flags&syscall.O_ACCMODE != syscall.O_WRONLY || n.wasRead || c.neighbours.sufferFromData(time.Now()) {
+	if f.flags&syscall.O_ACCMODE != syscall.O_WRONLY || n.wasRead || c.neighbours.closeMustWait(time.Now()) {
 		return 0, false
 	}
 	if len(n.files) > 1 || n.large || dir == nil || !f.onlyCreatedLocked() || c.log.demanded >= f.created {
@@ -205,7 +205,7 @@ func (f *deferredOpen) flushLargeLocked(thread uint32) error {
 	}
 	// Closes that overlap must not keep the log waiting for ever.
 	due := c.log.demanded >= f.created || time.Since(ch.time) >= openDelay
-	if f.writeBacks >= writeBacksMax || due && f.writeBacks > 0 || c.neighbours.sufferFromData(time.Now()) {
+	if f.writeBacks >= writeBacksMax || due && f.writeBacks > 0 || c.neighbours.closeMustWait(time.Now()) {
 		return errNotDeferred
 	}
 	f.writtenSinceClose = false

@@ -21,10 +21,10 @@ type neighbours struct {
 
 // changed notes an ordinary change outside the held trees, which has waited so long behind the data of large files.
 func (n *neighbours) changed(now time.Time, waited time.Duration) {
-	if waited >= heldUpTime || n.sufferFromData(now) {
+	if waited >= heldUpTime || n.closeMustWait(now) {
 		n.until = now.Add(neighbourTime)
 	}
 }
 
-// sufferFromData reports whether a close has to wait for its data.
-func (n *neighbours) sufferFromData(now time.Time) bool { return now.Before(n.until) }
+// closeMustWait reports whether a close has to wait for its data.
+func (n *neighbours) closeMustWait(now time.Time) bool { return now.Before(n.until) }

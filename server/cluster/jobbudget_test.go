@@ -5,6 +5,7 @@ package cluster_test
 import (
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"slices"
@@ -23,7 +24,9 @@ type jobBudget struct {
 	name string
 	// rpcs are requests to the servers and lock callbacks, and fetched the bytes that the OSTs send.
 	rpcs, fetched int
-	job           func(*job)
+	// only names the one kind of request that counts, if the others depend on timers.
+	only string
+	job  func(*job)
 	// params are set on both mounts. writeBack mounts with that option, and slowWrites delays each write at the OSTs.
 	params                []string
 	writeBack, slowWrites bool
@@ -34,18 +37,25 @@ func jobBudgets() []jobBudget {
 	return []jobBudget{
 		{name: "reader right after a close", rpcs: 64, fetched: 8 * mib, job: (*job).readAfterClose},
 		{name: "second pass beside an idle writer", rpcs: 8, job: (*job).readBesideIdleWriter},
+		{name: "second pass after an unused writable handle", only: "read", job: (*job).readAfterUnusedHandle},
 		{name: "second pass past the page cache", rpcs: 16, job: (*job).readThroughWritableHandle},
+		{name: "small reads of mirrors past the page cache", only: "read", rpcs: 4, fetched: 4 * 4096, job: (*job).readFieldsOfMirrors},
 		{name: "mapped samples", rpcs: 40, fetched: 8 * mib, job: (*job).sampleMapping},
 		{name: "mapped samples without read-ahead", rpcs: 40, fetched: 16 * os.Getpagesize(), job: (*job).sampleMapping,
 			params: []string{"llite.*.max_read_ahead_per_file_mb=0"}},
 		{name: "writable mappings", rpcs: 100, fetched: 16 * mib, job: (*job).sampleWritableMappings},
+		{name: "writable mapping after the other writer", only: "read", job: (*job).sampleAfterWriterLeft},
 		{name: "busy pages", rpcs: 4, job: (*job).keepPagesBusy, params: shortLocks},
 		{name: "missing names", rpcs: 2, job: (*job).probeMissingNames},
 		{name: "busy parent", rpcs: 200, job: (*job).statBelowBusyParent},
 		{name: "shared log", rpcs: 4*100 + 40, job: (*job).appendToSharedLog},
+		{name: "shared log, opened for each line", only: "ldlm_enqueue", rpcs: 8 * 100, job: (*job).reopenSharedLog},
+		{name: "only user asks for the size", only: "getattr", rpcs: 10, job: (*job).statAfterEachWrite},
 		// On a busy host one of its four large files may stay open so long that it is released.
 		{name: "write-back: own files", rpcs: 40, fetched: 2 * mib, job: (*job).readOwnFiles, writeBack: true},
-		{name: "write-back: a name beside large files", rpcs: 4, job: (*job).createBesideLargeFiles, writeBack: true, slowWrites: true},
+		{name: "write-back: a name beside large files", only: "write", job: (*job).createBesideLargeFiles, writeBack: true, slowWrites: true},
+		{name: "write-back: creates after a visit", only: "lookup", rpcs: 14, job: (*job).createAfterVisit, writeBack: true},
+		{name: "creates in another host's directory", only: "lookup", rpcs: 14, job: (*job).createInForeignDirectory},
 	}
 }
 
@@ -77,6 +87,9 @@ func TestBudgetsOfJobs(t *testing.T) {
 				marks = append(marks, counts)
 			})
 			counts := marks[1].minus(marks[0])
+			if b.only != "" {
+				maps.DeleteFunc(counts, func(i item, _ int) bool { return i.column == "rpcs" && i.name != b.only })
+			}
 			checkAtMost(t, counts, "rpcs", b.rpcs)
 			checkAtMost(t, counts, "fetched", b.fetched)
 		})

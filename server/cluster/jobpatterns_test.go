@@ -5,6 +5,7 @@ package cluster_test
 import (
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
@@ -23,8 +24,23 @@ type job struct {
 	marks       *os.File
 }
 
+// settle has both mounts send what they have put off, such as the size of a closed file. Otherwise a timer sends it, before or after the
+// job's next call.
+func (j *job) settle() {
+	for _, mount := range []string{j.there, j.here} {
+		_, err := unix.Getxattr(mount, virtual.Sync, make([]byte, 64))
+		must(j.t, err)
+	}
+}
+
 // counted runs the part of the job that counts.
 func (j *job) counted(part func()) {
+	j.settle()
+	j.countedAtOnce(part)
+}
+
+// countedAtOnce is counted for a pattern that is about what a mount has put off.
+func (j *job) countedAtOnce(part func()) {
 	mark := func() {
 		b := make([]byte, 1)
 		_, err := j.marks.Write(b)
@@ -51,6 +67,12 @@ func (j *job) write(mount, name string, size int) {
 		must(j.t, err)
 	}
 	must(j.t, unix.Close(fd))
+}
+
+// dataSet makes the file f on the other mount, and waits until the MDT has its size.
+func (j *job) dataSet(size int) {
+	j.write(j.there, "f", size)
+	j.settle()
 }
 
 // pass reads a file of so many bytes in order, 4 KiB at a time.
@@ -89,31 +111,58 @@ func (j *job) load(mapping []byte, off int) {
 func (j *job) readAfterClose() {
 	const size = 8 * mib
 	j.write(j.there, "f", size)
-	j.counted(func() { j.read(j.here, "f", size) })
+	j.countedAtOnce(func() { j.read(j.here, "f", size) })
 }
 
 func (j *job) readBesideIdleWriter() {
 	const size = 8 * mib
-	j.write(j.there, "f", size)
+	j.dataSet(size)
 	j.open(j.there, "f", unix.O_RDWR)
 	j.read(j.here, "f", size)
 	j.counted(func() { j.read(j.here, "f", size) })
 }
 
+func (j *job) readAfterUnusedHandle() {
+	const size = 4 * mib
+	j.dataSet(size)
+	j.open(j.there, "f", unix.O_RDWR)
+	j.read(j.here, "f", size)
+	j.counted(func() {
+		must(j.t, unix.Close(j.open(j.here, "f", unix.O_RDWR)))
+		j.read(j.here, "f", size)
+	})
+}
+
 func (j *job) readThroughWritableHandle() {
 	const size = 4 * mib
-	j.write(j.there, "f", size)
+	j.dataSet(size)
 	j.open(j.there, "f", unix.O_RDWR)
 	fd := j.open(j.here, "f", unix.O_RDWR)
 	j.pass(fd, size)
 	j.counted(func() { j.pass(fd, size) })
 }
 
+// readFieldsOfMirrors reads a few bytes at a time from one page, in no order and past the page cache.
+func (j *job) readFieldsOfMirrors() {
+	mirrored := layout.Plain(1, mib)
+	mirrored.Components[0].Mirrors = []layout.Mirror{{ID: 1}, {ID: 2}}
+	must(j.t, unix.Setxattr(j.there, virtual.Layout, mirrored.Append(nil), 0))
+	j.dataSet(mib)
+	j.open(j.there, "f", unix.O_RDWR)
+	fd := j.open(j.here, "f", unix.O_RDWR)
+	j.counted(func() {
+		for _, field := range rand.New(rand.NewPCG(1, 1)).Perm(256) {
+			_, err := unix.Pread(fd, make([]byte, 8), int64(mib-4096+16*field))
+			must(j.t, err)
+		}
+	})
+}
+
 // sampleOffset spreads the samples over a file of 32 MiB, in no order.
 func sampleOffset(sample int) int { return mib + sample*7%16*(2*mib-4096) }
 
 func (j *job) sampleMapping() {
-	j.write(j.there, "f", 32*mib)
+	j.dataSet(32 * mib)
 	mapping := j.mapping(j.here, "f", 32*mib, unix.O_RDONLY)
 	j.counted(func() {
 		for sample := range 16 {
@@ -123,7 +172,7 @@ func (j *job) sampleMapping() {
 }
 
 func (j *job) sampleWritableMappings() {
-	j.write(j.there, "f", 32*mib)
+	j.dataSet(32 * mib)
 	mappings := [][]byte{j.mapping(j.there, "f", 32*mib, unix.O_RDWR), j.mapping(j.here, "f", 32*mib, unix.O_RDWR)}
 	j.counted(func() {
 		for sample := range 4 * 16 { // Each mount has its own samples, and reads them four times.
@@ -132,9 +181,25 @@ func (j *job) sampleWritableMappings() {
 	})
 }
 
+// sampleAfterWriterLeft has a writable mapping whose file no other mount may write any more. It leaves a reader its pages.
+func (j *job) sampleAfterWriterLeft() {
+	const size = 4 * mib
+	j.dataSet(size)
+	writer := j.open(j.there, "f", unix.O_RDWR)
+	mapping := j.mapping(j.here, "f", size, unix.O_RDWR)
+	must(j.t, unix.Close(writer))
+	j.settle()
+	j.open(j.here, "f", unix.O_RDONLY)
+	reader := j.open(j.there, "f", unix.O_RDONLY)
+	j.load(mapping, 2*mib) // The former writer loses its write lock.
+	j.pass(reader, size)
+	j.load(mapping, 3*mib)
+	j.counted(func() { j.pass(reader, size) })
+}
+
 func (j *job) keepPagesBusy() {
 	const size = 4 * mib
-	j.write(j.there, "f", size)
+	j.dataSet(size)
 	mapping := j.mapping(j.here, "f", size, unix.O_RDONLY)
 	touch := func() {
 		for off := 0; off < size; off += 4096 {
@@ -181,6 +246,34 @@ func (j *job) statBelowBusyParent() {
 	})
 }
 
+// statAfterEachWrite does what netCDF's classic format does.
+func (j *job) statAfterEachWrite() {
+	const record = 8192
+	fd := j.open(j.here, "f", unix.O_RDWR|unix.O_CREAT)
+	j.counted(func() {
+		for size := int64(record); size <= 200*record; size += record {
+			_, err := unix.Write(fd, stepData(record))
+			must(j.t, err)
+			var st unix.Stat_t
+			if err := unix.Fstat(fd, &st); err != nil || st.Size != size {
+				j.t.Fatalf("%d bytes instead of %d: %v", st.Size, size, err)
+			}
+		}
+	})
+}
+
+func (j *job) reopenSharedLog() {
+	j.write(j.here, "log", 32*mib)
+	j.counted(func() {
+		for line := range 100 {
+			fd := j.open([]string{j.here, j.there}[line%2], "log", unix.O_WRONLY|unix.O_APPEND)
+			_, err := unix.Write(fd, []byte("a line\n"))
+			must(j.t, err)
+			must(j.t, unix.Close(fd))
+		}
+	})
+}
+
 func (j *job) appendToSharedLog() {
 	wide := layout.Plain(4, mib)
 	must(j.t, unix.Setxattr(j.here, virtual.Layout, wide.Append(nil), 0))
@@ -219,5 +312,30 @@ func (j *job) createBesideLargeFiles() {
 	j.write(j.here, "new/first", 2*mib)
 	j.write(j.here, "old/first", 0) // It waits for the data, which tells the mount that it has neighbours.
 	j.write(j.here, "new/second", 2*mib)
-	j.counted(func() { j.write(j.here, "old/second", 0) })
+	j.countedAtOnce(func() { j.write(j.here, "old/second", 0) })
+}
+
+func (j *job) createAfterVisit() {
+	must(j.t, unix.Mkdir(filepath.Join(j.here, "out"), 0o755))
+	j.write(j.here, "out/first", 4096)
+	j.read(j.there, "out/first", 4096)
+	j.createOutputs()
+}
+
+func (j *job) createInForeignDirectory() {
+	must(j.t, unix.Mkdir(filepath.Join(j.there, "out"), 0o755))
+	j.write(j.there, "out/first", 4096)
+	j.createOutputs()
+}
+
+// createOutputs adds files to the directory out. Its earlier name, and a later one from the other mount, must not count as absent.
+func (j *job) createOutputs() {
+	j.counted(func() {
+		for file := range 100 {
+			j.write(j.here, fmt.Sprint("out/", file), 0)
+		}
+	})
+	j.read(j.here, "out/first", 4096)
+	j.write(j.there, "out/last", 4096)
+	j.read(j.here, "out/last", 4096)
 }

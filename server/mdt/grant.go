@@ -425,10 +425,16 @@ func (g *grants) grantData(n *record.Inode, want *wirepb.LockWant, flags uint32)
 	}
 	w := &g.msg.dataWant
 	w.Mode, w.Bits = uint32(ldlm.PR), uint32(ldlm.DOM)
-	if posix.Writes(flags) || flags&posix.OTrunc != 0 {
+	if (posix.Writes(flags) || flags&posix.OTrunc != 0) && !appendsOnOSTs(n, flags) {
 		w.Mode = uint32(ldlm.PW)
 	}
 	g.dataGranted = g.h.ldlm.GrantTo(g.e, g.recipient(), ldlm.InodeRes(n.FID), w, &g.msg.dataGrant)
+}
+
+// appendsOnOSTs reports whether an open is for appending to a file that has outgrown the MDT. It needs neither the bytes there nor their
+// write lock, which each other client's stat would recall.
+func appendsOnOSTs(n *record.Inode, flags uint32) bool {
+	return flags&(posix.OAppend|posix.OTrunc) == posix.OAppend && max(n.Size, uint64(n.Data().Size)) >= uint64(n.OnMDT())
 }
 
 // ungrantData takes DOM back, if grantData has given it.

@@ -91,9 +91,12 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 	r.Handle, r.Attr.SizeValid, r.SingleUse = id, known, q.guard.policy.Fenced()
 	q.guard.ticket(r, f, modeOf(flags))
 	q.grants.grantData(n, want, flags)
-	if q.c.Header.Op == wire.OpOpen && posix.Writes(flags) {
+	if q.c.Header.Op == wire.OpOpen && posix.Writes(flags) && !appendsOnOSTs(n, flags) {
 		_, others := q.h.opens.writers(f, q.xs) // Each stat by another writer would recall a write lock.
 		r.Upgraded = !others && q.grants.setDataMode(f, q.req.open.Upgrade, ldlm.PW)
+	}
+	if appendsOnOSTs(n, flags) {
+		room = 0
 	}
 	if size := r.Data.GetSize(); size > 0 && size <= uint64(room) && posix.Permission(&q.cred, n.Posix(), posix.Read) == nil {
 		_ = q.sendData(n, 0, int(size)) // Without bytes the client reads them, and hears of the error: a damaged file can still be written anew.

@@ -20,22 +20,31 @@ func (c *Cache) BeginLookup(dir fid.FID) Request {
 	return r
 }
 
-// KeepAbsent caches the reply that a name does not exist.
-func (c *Cache) KeepAbsent(r *Request, e Entry) {
+// lockIfUnchanged returns a directory with its mutex locked, or nil if its entries may have changed since BeginLookup returned r.
+func (c *Cache) lockIfUnchanged(r *Request, dir fid.FID) *inode {
 	n := r.inode
-	if n == nil || r.held&ldlm.Update == 0 || c.deferred(e.Parent) {
-		return
+	if n == nil || r.held&ldlm.Update == 0 || c.deferred(dir) {
+		return nil
 	}
 	n.mu.Lock()
-	defer n.mu.Unlock()
 	// Under the mutex: a change that is marked later also forgets its name later.
-	if n.epoch != r.epoch || c.changes.since(e.Parent.Ino(), r.at) {
+	if n.epoch != r.epoch || c.changes.since(dir.Ino(), r.at) {
+		n.mu.Unlock()
+		return nil
+	}
+	return n
+}
+
+// KeepAbsent caches the reply that a name does not exist.
+func (c *Cache) KeepAbsent(r *Request, e Entry) {
+	if c.absentCount.Load() >= absentMax {
+		c.forgetAllAbsent()
+	}
+	n := c.lockIfUnchanged(r, e.Parent)
+	if n == nil {
 		return
 	}
-	if c.absentCount.Load() >= absentMax { // Room comes back as the locks of other directories age out.
-		c.forgetAbsentLocked(n)
-		return
-	}
+	defer n.mu.Unlock()
 	if n.absent == nil {
 		n.absent = map[string]struct{}{}
 	}
@@ -57,6 +66,15 @@ func (c *Cache) wasNotFound(e Entry) bool {
 	return absent
 }
 
+// forgetAllAbsent makes room. Each name that is still probed comes back with one request.
+func (c *Cache) forgetAllAbsent() {
+	for n := range c.inodes.all {
+		n.mu.Lock()
+		c.forgetAbsentLocked(n)
+		n.mu.Unlock()
+	}
+}
+
 func (c *Cache) forgetAbsentLocked(n *inode) {
 	if n.absent != nil {
 		c.absentCount.Add(-int64(len(n.absent)))
@@ -70,7 +88,7 @@ func (c *Cache) WillName(e Entry) {
 	c.ForgetAbsent(e)
 }
 
-// ForgetAbsent follows that request and its EntriesChanged, because a lookup may have overtaken it.
+// ForgetAbsent follows that request and its EntriesChanged, because a lookup or a listing may have overtaken it.
 func (c *Cache) ForgetAbsent(e Entry) {
 	n := c.inodes.find(e.Parent)
 	if n == nil {
@@ -81,6 +99,10 @@ func (c *Cache) ForgetAbsent(e Entry) {
 	if _, has := n.absent[e.Name]; has {
 		delete(n.absent, e.Name)
 		c.absentCount.Add(-1)
+		n.newNames++
+	}
+	if n.listed && c.Names.Absent(e.Parent.Ino(), e.Name) {
+		c.Names.Add(e.Parent.Ino(), e.Name)
 	}
 }
 

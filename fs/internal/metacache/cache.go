@@ -34,7 +34,7 @@ type Options struct {
 
 // Cache is one client's. Safe for concurrent use.
 type Cache struct {
-	// Names has all names of the directories that this client has made, while it holds their UPDATE locks.
+	// Names has all names of the directories that this client has made or keeps adding to, while it holds their UPDATE locks.
 	Names *nameset.Set
 	Pages Pages
 	Opens Opens

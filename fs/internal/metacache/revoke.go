@@ -36,7 +36,7 @@ func (c *Cache) Revoke(f fid.FID, bits ldlm.Bits, recalled bool) (handle uint64)
 	isDir := n.attr.IsDir()
 	n.loseLocked(bits, c.inodes.nextEpoch())
 	if bits&ldlm.Update != 0 {
-		c.forgetAbsentLocked(n)
+		c.forgetEntriesLocked(n)
 	}
 	var names []link
 	var lost kernelParts
@@ -134,7 +134,7 @@ func (c *Cache) Forget(mdt *lmv.MDT, beforeKernel func()) {
 			inKernel = append(inKernel, v)
 		}
 		n.names = nil
-		c.forgetAbsentLocked(n)
+		c.forgetEntriesLocked(n)
 		n.loseLocked(ldlm.Full|n.held, c.inodes.nextEpoch())
 		n.mu.Unlock()
 		c.inodes.drop(n)

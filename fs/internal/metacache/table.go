@@ -63,7 +63,11 @@ type inode struct {
 	absent map[string]struct{}
 	// epoch changes when a bit is lost. It is never 0, and never that of another inode or time. guarded by mu
 	epoch uint32
-	attr  attr.Attr // guarded by mu
+	// newNames counts the absent names that this client has gone on to create. listed says that Cache.Names has the directory from a
+	// listing (allnames.go). Both go with Update. guarded by mu
+	newNames uint16
+	listed   bool
+	attr     attr.Attr // guarded by mu
 	// changed is the transno of this client's newest change of a directory that attr follows. guarded by mu
 	changed wire.Transno
 	layout  []byte // guarded by mu
