@@ -144,7 +144,7 @@ func (l *roomLoad) runCoded(over *atomic.Bool) {
 			l.fail(fmt.Errorf("coded files: %w", err))
 			return
 		}
-		l.notePause(began)
+		l.notePause("a step on the coded files", began)
 		time.Sleep(size(300*time.Millisecond, 150*time.Millisecond))
 	}
 }

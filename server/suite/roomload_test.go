@@ -83,7 +83,7 @@ func (l *roomLoad) exercise(x *exerciser, name string, over *atomic.Bool) error 
 		if err := x.step(); err != nil {
 			return err
 		}
-		l.notePause(began)
+		l.notePause("fsx on "+name, began)
 		time.Sleep(size(150*time.Millisecond, 30*time.Millisecond))
 	}
 	return x.verify()
@@ -109,7 +109,10 @@ func (l *roomLoad) copyFiles(round int) error {
 	return os.RemoveAll(filepath.Join(l.at[0], dir))
 }
 
-func (l *roomLoad) notePause(began time.Time) {
+func (l *roomLoad) notePause(what string, began time.Time) {
+	if took := time.Since(began); took > pauseLimit {
+		l.t.Logf("%s has taken %v, from %s", what, took, began.Format("15:04:05.000"))
+	}
 	l.pauseMu.Lock()
 	defer l.pauseMu.Unlock()
 	l.pause = max(l.pause, time.Since(began))
@@ -122,7 +125,11 @@ func (l *roomLoad) takePause() time.Duration {
 	longest := l.pause
 	l.pause = 0
 	for _, w := range l.workers {
-		longest = max(longest, time.Duration(w.slowest.Swap(0)))
+		took := time.Duration(w.slowest.Swap(0))
+		if took > pauseLimit {
+			l.t.Logf("a call of worker %d has taken %v:\n%s", w.index, took, w.history())
+		}
+		longest = max(longest, took)
 	}
 	return longest.Round(time.Millisecond)
 }
@@ -133,7 +140,7 @@ func (l *roomLoad) goesOn() {
 		for _, name := range l.lasting[2:] {
 			began := time.Now()
 			must(l.t, differ(readPastCache(l.t, filepath.Join(at, name)), l.cold, 0))
-			l.notePause(began)
+			l.notePause("the read of "+name, began)
 		}
 	}
 	l.progress(size[int64](8, 30))
