@@ -3,6 +3,7 @@
 package cluster_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -69,10 +70,26 @@ func (j *job) write(mount, name string, size int) {
 	must(j.t, unix.Close(fd))
 }
 
-// dataSet makes the file f on the other mount, and waits until the MDT has its size.
+// dataSet makes the file f on the other mount.
 func (j *job) dataSet(size int) {
 	j.write(j.there, "f", size)
-	j.settle()
+	j.awaitWriterGone()
+}
+
+// awaitWriterGone follows the other mount's close of the file f. The kernel sends RELEASE only after close(2) has returned.
+func (j *job) awaitWriterGone() {
+	value := make([]byte, 4096)
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
+		n, err := unix.Getxattr(filepath.Join(j.here, "f"), virtual.Why, value)
+		must(j.t, err)
+		var why virtual.Caching
+		must(j.t, json.Unmarshal(value[:n], &why))
+		j.settle()
+		if why.WriterCount == 0 {
+			return
+		}
+	}
+	j.t.Fatal("the file still has a writer")
 }
 
 // pass reads a file of so many bytes in order, 4 KiB at a time.
@@ -188,7 +205,7 @@ func (j *job) sampleAfterWriterLeft() {
 	writer := j.open(j.there, "f", unix.O_RDWR)
 	mapping := j.mapping(j.here, "f", size, unix.O_RDWR)
 	must(j.t, unix.Close(writer))
-	j.settle()
+	j.awaitWriterGone()
 	j.open(j.here, "f", unix.O_RDONLY)
 	reader := j.open(j.there, "f", unix.O_RDONLY)
 	j.load(mapping, 2*mib) // The former writer loses its write lock.
