@@ -194,15 +194,16 @@ func TestObjectsOfAComponentOutliveTheMDS(t *testing.T) {
 		before := objectsOf(t, filepath.Join(m[0], name))
 		c.node(t, "mds").kill(t)
 		c.node(t, "mds").again(t)
+		// Before the reads: while the file is open with O_RDWR, a component gets its objects when a page of it is cached.
+		if after := objectsOf(t, filepath.Join(m[1], name)); after != before {
+			t.Errorf("round %d: objects %s, before the crash %s", round, after, before)
+		}
 		for _, mnt := range m {
 			got, err := os.ReadFile(filepath.Join(mnt, name))
 			must(t, err)
 			if int64(len(got)) != at+int64(len(want)) || !bytes.Equal(got[at:], want) || len(bytes.Trim(got[:at], "\x00")) != 0 {
 				t.Fatalf("round %d: %s has %d bytes, or others", round, mnt, len(got))
 			}
-		}
-		if after := objectsOf(t, filepath.Join(m[1], name)); after != before {
-			t.Errorf("round %d: objects %s, before the crash %s", round, after, before)
 		}
 		must(t, f.Close())
 	}

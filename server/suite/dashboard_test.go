@@ -93,6 +93,7 @@ func TestNoGhostOnDashboard(t *testing.T) {
 		}
 	}
 	seen("the waiter is shown", 10*time.Second, func() bool { return len(waiters()) == 1 && strings.Contains(waiters()[0].Client, m.at[1]) })
+	next := openLockFile(t, dirs[2]+"/lock") // Before the kill: an open for writing recalls the size that the waiter has cached.
 	m.killClient(t, 1)
 	seen("the ghost is gone", graceLimit, func() bool { return len(waiters()) == 0 })
 	var locks struct{ Health struct{ Title string } }
@@ -105,7 +106,7 @@ func TestNoGhostOnDashboard(t *testing.T) {
 	if line := regexp.MustCompile(`(?m)^strake_\w*lock_waiting.*`).FindString(mds.scrape(t)); onPage != 0.0 || inLctl != 0 || !strings.HasSuffix(line, " 0") {
 		t.Errorf("waiting: %v on the page, %d in lctl, %q in /metrics", onPage, inLctl, line)
 	}
-	next, got := openLockFile(t, dirs[2]+"/lock"), make(chan error, 1)
+	got := make(chan error, 1)
 	go func() { got <- lockWith("flock", next) }()
 	seen("the next waiter is shown", 10*time.Second, func() bool { return len(waiters()) == 1 })
 	unlocked := time.Now()
