@@ -43,10 +43,11 @@ func (o orphan) overtaken(file *heal.File) bool {
 }
 
 // hasHistoryOf reports whether the orphan has the history that the file's snapshots read. A rebuild or a move passes that on, and a
-// migration does not. Without a data ID, as from a migration or from 0.3.0, only an equal ctime rules a migration out.
+// migration does not. An equal ctime rules a migration out too: 0.3.0 states no data ID, and an
+// earlier reattachment may have changed the file's.
 func (o orphan) hasHistoryOf(file *heal.File) bool {
-	if id, err := fid.FromKey(o.placement.DataId); err == nil {
-		return id == file.DataID
+	if id, err := fid.FromKey(o.placement.DataId); err == nil && id == file.DataID {
+		return true
 	}
 	return o.placement.Ctime == file.Ctime.Go().UnixNano()
 }
