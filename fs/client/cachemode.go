@@ -94,7 +94,7 @@ func (h *Handle) leaveCaching() {
 
 // Join is for a handle that was just opened to read and write a file that others may write, and whose calls go past the
 // kernel's pages. While it is open these are filled under write locks: the kernel tells of no store, and writes whole pages
-// back, so that two clients with one page would undo each other's stores. Only the first of a file's writers has pages under
+// back, so that two clients with one page would undo each other's stores. Only the first of a file's writers maps pages under
 // read locks, which no write lock goes with.
 func (h *Handle) Join() {
 	h.joined = true

@@ -75,7 +75,8 @@ func (c *Client) WaitingPages(f fid.FID) []extent.Extent { return c.data.Waiting
 func (h *Handle) HasPagedReaders() bool { return h.in.pagedReaders.Load() > 0 }
 
 // SparePages is UsePages for a handle whose calls go past the pages. Those that other handles use stay. So do those of earlier handles
-// if this one has joined other writers, since it may never write.
+// if this one has joined other writers, since it may never write. It cannot store into them: the kernel drops a file's pages when a handle
+// with FOPEN_DIRECT_IO is mapped (fuse_file_mmap).
 func (h *Handle) SparePages() (keep bool) {
 	h.in.refills.ExpectSilentDrops()
 	keep = h.in.followed.Load() || h.joined && h.c.meta.HasPages(h.in.fid)

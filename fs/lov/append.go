@@ -11,7 +11,7 @@ import (
 
 // Append writes data, one piece behind the other, at the end of the file as it is when nobody else can change it, and returns
 // where that was and how many bytes were accepted. It is one with respect to every other call of every client. Otherwise as
-// Write. It locks all objects from start to end. Only those that get bytes are locked for writing: the read
+// Write. It locks all objects from start to end. Where it can guess the end, only those that get bytes are locked for writing: the read
 // locks on the others keep the size still, and stay cached on every client.
 func (f *File) Append(ctx context.Context, data [][]byte, mtime attr.Time, h How) (off uint64, n int, err error) {
 	if err := f.TakeError(); err != nil {

@@ -10,7 +10,8 @@ import (
 // kernel sends one before each create) is answered without a request. It holds hashes and may say "perhaps" for a name
 // that is not there, never "absent" for one that is.
 //
-// Invariant: a name is added before the request that creates it is sent, and removed after the reply that removed it.
+// Invariant: a name is added before the request that creates it is sent, and removed after the reply that removed it. A name whose
+// request was under way during Fill is added before its caller returns.
 type Set struct {
 	seed maphash.Seed
 	max  int

@@ -121,7 +121,7 @@ func (h *Handler) removeBatch(batch []fid.FID) error {
 			return err
 		}
 		if err == nil && h.opens.count(f) > 0 {
-			continue // A client that is being evicted had it; its eviction removes it.
+			continue // Its last close removes it, or the eviction of its opener.
 		}
 		o.Txn.Tx.Delete(h.tables.Orphan, f.AppendKey(o.Env.Alloc(fid.KeySize)[:0]))
 		if err == nil && n.IsOrphan() {
