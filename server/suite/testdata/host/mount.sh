@@ -157,6 +157,7 @@ cat >verbs <<END
 [1-9]* lfs flushctx b
 0 lfs getname b
 0 lfs getsom b/f
+0 lfs why b/f
 0 lfs getstripe b/f -c
 0 lfs ladvise b/f -a willread
 0 lfs mdts b
