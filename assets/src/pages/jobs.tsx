@@ -14,6 +14,10 @@ import { addLimit, Limits } from './job-limits'
 
 const nameOf = (j: Job): string => (j.other ? '(all others)' : j.job)
 
+const name = link<Job>('Job', 200, nameOf, (j) => here({ job: nameOf(j) }))
+
+const flags: Column<Job>[] = [name, text('Flag', 600, (j) => j.flag, (j) => j.flag && <Status look="warn" word={j.flag} />)]
+
 /** The figures of an operation are times or sizes. */
 const inUnit = (unit: JobOperation['unit'], of: (o: JobOperation) => number) => (o: JobOperation) =>
   o.unit === unit ? of(o) * (unit === 'usecs' ? 1000 : 1) : undefined
@@ -45,10 +49,10 @@ export function JobsPage() {
   if (!view) return <Waiting />
   const { jobs } = view
   const job = jobs.find((j) => nameOf(j) === chosen)
+  const flagged = jobs.filter((j) => j.flag)
   const total = sum(jobs, (j) => j.opsPerSec)
   const columns: Column<Job>[] = [
-    link('Job', 200, nameOf, (j) => here({ job: nameOf(j) })),
-    text('Flag', 170, (j) => j.flag, (j) => j.flag && <Status look="warn" word={j.flag} />),
+    name,
     share('Share of requests', (j) => (total ? (j.opsPerSec ?? 0) / total : undefined), 2, 2),
     figure('Requests', (j) => j.opsPerSec, perSecond),
     figure('Reading', (j) => j.readPerSec, rate),
@@ -65,11 +69,12 @@ export function JobsPage() {
       <Verdict health={view.health} sub={`jobid_var is ${view.jobidVar || 'not known: no client reports'}. Pick a job to see its operations.`}>
         <Cell name="Jobs at work" value={jobs.filter((j) => j.opsPerSec).length} />
         <Cell name="Jobs over a limit" value={jobs.filter((j) => j.waiting).length} />
-        <Cell name="Jobs flagged" value={jobs.filter((j) => j.flag).length} />
+        <Cell name="Jobs flagged" value={flagged.length} />
         <Cell name="Requests" value={total} say={perSecond} />
         <Cell name="Reading" value={sum(jobs, (j) => j.readPerSec)} say={rate} />
         <Cell name="Writing" value={sum(jobs, (j) => j.writePerSec)} say={rate} />
       </Verdict>
+      {flagged.length > 0 && <Table id="flagged" title="Flagged jobs" note="requests or bytes far exceed what they read" json={api('jobs')} size={5} rows={flagged} columns={flags} />}
       <Table id="jobs" title="Jobs" note="the busiest first" json={api('jobs')} size={15} rows={jobs} columns={columns} empty="No job has done anything lately." tools={<ChangeButton change={naming(view.jobidVar)}>Set jobid_var</ChangeButton>} />
       {job && (
         <Details of={chosen}>
