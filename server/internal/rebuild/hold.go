@@ -21,8 +21,8 @@ const (
 	// it has already. The time doubles with each of holdTries.
 	firstPatience = 250 * time.Millisecond
 	holdTries     = 5
-	// recallTime is how long it waits for the busy copy alone between two tries.
-	recallTime = 4 * time.Second
+	// recallTime is how long it then waits for the busy copy alone, for each try that is left. All together outlast the default lock_timeout.
+	recallTime = 5 * time.Second
 )
 
 var (
@@ -106,16 +106,21 @@ func (h hold) release() {
 
 // withRange calls fn with a thread, and with r held on all members. It calls fn again if a hold has ended too early.
 func (p *pass) withRange(ctx context.Context, r *heldRange, fn func(*heldRange) error) (err error) {
+	retries := holdTries
+	if r.whole { // No work is lost yet, and other files may be waiting for the worker.
+		retries = min(retries, p.patience)
+	}
 	for try := range holdTries {
 		var last *member
 		switch last, err = p.tryRange(ctx, r, firstPatience<<try, fn); {
 		case errors.Is(err, errBusy):
-			if r.whole && p.patience == try {
-				return err // No work is lost yet, and other files may be waiting for the worker.
+			if try >= retries {
+				return err
 			}
-			h, err := p.take(ctx, last, r, time.Now().Add(recallTime))
+			// No thread is taken again before the client has given way. The files of a dead client would occupy all threads until its eviction.
+			h, err := p.take(ctx, last, r, time.Now().Add(time.Duration(retries-try)*recallTime))
 			h.release()
-			if err != nil && !errors.Is(err, errBusy) {
+			if err != nil {
 				return err
 			}
 		case !errors.Is(err, status.BadHandle):

@@ -69,6 +69,7 @@ func scenarios() map[string]scenario {
 		"shard that was given up is not listed":          {hosts: 3, run: (*run).rollBackBesideLostDisk},
 		"what others may change is cached":               {hosts: 4, run: (*run).shareFiles},
 		"reader follows an evicted writer":               {hosts: 3, run: (*run).writeAfterEviction},
+		"dead writer holds up only its own files":        {hosts: 3, run: (*run).snapshotBesideDeadWriter},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
