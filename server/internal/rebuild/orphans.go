@@ -13,7 +13,6 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/osp"
@@ -251,7 +250,8 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 	if len(taken) == 0 {
 		return nil
 	}
-	if err := s.h.checkNoSnapshotIsGone(file, &l, taken); err != nil {
+	lacksHistory, err := s.h.hasUnknownSnapshot(r, &l, taken)
+	if err != nil {
 		return err
 	}
 	written := slices.ContainsFunc(taken, func(o orphan) bool { return o.writtenSince(file) })
@@ -260,6 +260,7 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 			return errChanged
 		}
 		l.Gen = max(l.Gen+1, now.Layout.Gen)
+		now.Foreign = lacksHistory
 		for _, o := range taken {
 			if o.placement.GetParity() != nil {
 				continue
@@ -276,27 +277,37 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 	})
 }
 
-// checkNoSnapshotIsGone refuses parity while the MDT lists a snapshot of its component that was destroyed after the backup. That
-// snapshot may have had other bytes than the coded ones, which it would show. The MDT drops it as soon as it has told an OST its list.
-func (h *Healer) checkNoSnapshotIsGone(file *heal.File, l *layout.Layout, taken []orphan) error {
-	for _, o := range taken {
-		c, object := l.FindCopy(o.Stripe)
-		if o.placement.GetParity() == nil || c == nil {
+// hasUnknownSnapshot is for a file that takes parity back, and whose snapshots then show the coded bytes. One that was destroyed after the
+// backup may have had other bytes. An OST that has dropped it causes an error, until the MDT has dropped it too. The result is true if no
+// object of a component has a snapshot's version, as on OSTs that have joined after its end.
+func (h *Healer) hasUnknownSnapshot(r reattachment, l *layout.Layout, taken []orphan) (bool, error) {
+	for i := range l.Components {
+		if !slices.ContainsFunc(taken, func(o orphan) bool { return o.isParityOf(l, i) }) {
 			continue
 		}
-		epochs, known, err := h.o.Files.Readers(file.FID, c.ID)
+		c := &l.Components[i]
+		epochs, known, err := h.o.Files.Readers(r.file.FID, c.ID)
+		if err != nil {
+			return false, err
+		}
 		if !known { // Any snapshot may have the component.
 			epochs = h.o.Epochs()
 		}
-		if err == nil && len(epochs) > 0 {
-			p := h.newHistoryPass(file, []layout.Copy{*object}, epochs)
-			_, err = p.ask(nil, 0, 0, &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_DESCRIBE, Epochs: p.epochs}, new(rpc.Request))
+		objects := slices.DeleteFunc(slices.Collect(c.Objects), func(o layout.Copy) bool { return !r.usable(o) })
+		if len(epochs) == 0 || len(objects) == 0 {
+			continue
 		}
-		if err != nil {
-			return fmt.Errorf("its parity waits until the OSTs have the list of snapshots: %w", err)
+		p := h.newHistoryPass(r.file, objects, epochs)
+		if _, err := p.describe(nil); err != nil {
+			return false, fmt.Errorf("its parity waits until the OSTs have the list of snapshots: %w", err)
+		}
+		for version := range epochs {
+			if best := p.byRank(version)[0]; !p.versions[best][version].Sound {
+				return true, nil
+			}
 		}
 	}
-	return nil
+	return false, nil
 }
 
 // mayDoWithout reports whether orphans may replace the copies on an OST that is down: it was given up, or has not

@@ -266,6 +266,9 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 			c.Part, c.Transno = lost, s.ofd.Transnos.Newest()
 			s.o.Log.Warn("this OST does not have the history of a snapshot: files with other copies are repaired, "+
 				"and the others give EIO in that snapshot", "target", s.o.Name, "epoch", c.Epoch)
+		case c.Part == Earlier && c.Epoch <= o.Restored:
+			// The snapshot may have been destroyed before the OST joined. The objects that have come here since then lack its history.
+			c.Part, c.Transno = Confirmed, 0
 		case c.Part == Earlier:
 			c.Part, c.Transno = Confirmed, s.ofd.Transnos.Newest()
 		}
