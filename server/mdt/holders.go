@@ -1,6 +1,7 @@
 package mdt
 
 import (
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/server/internal/mdd"
@@ -9,7 +10,7 @@ import (
 
 // Holders says who needs the objects of an inode.
 type Holders struct {
-	// Path is the file's in the trash, and empty for any other.
+	// Path is the file's in the trash, or else in the newest snapshot that has it. It is empty without either.
 	Path string
 	// Snapshots names those that have the file.
 	Snapshots []string
@@ -47,9 +48,27 @@ func (h *Handler) HoldersOf(f fid.FID, isLost func(layout.OSTIndex) bool) (found
 		if holder.Snapshot != "" {
 			found.Snapshots = append(found.Snapshots, holder.Snapshot)
 		}
+		if holder.Snapshot != "" && found.Path == "" {
+			found.Path = h.pathOfAlias(holder.FID)
+		}
 		if holder.Layout.ReadableFrom(holder.Size, func(o layout.Copy) bool { return !isLost(o.OST) }) {
 			found.Readable = true
 		}
 	}
 	return found, err
+}
+
+// pathOfAlias returns a path of a snapshot's file from the root, or "" if there is none.
+func (h *Handler) pathOfAlias(f fid.FID) string {
+	t := h.ns.NewTxn()
+	s := h.ns.Snapshots.List().InSlot(f.Slot())
+	var n record.Inode
+	if s == nil || t.GetNames(f, &n) != nil {
+		return ""
+	}
+	paths, _ := t.Paths(&attr.Cred{}, n.Links, rootFID.InSlot(f.Slot()), 0) // One path is enough.
+	if len(paths) == 0 {
+		return ""
+	}
+	return string(pathsIn(s, paths)[0])
 }

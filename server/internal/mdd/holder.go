@@ -19,6 +19,8 @@ import (
 type Holder struct {
 	// Snapshot is the name of the snapshot, or empty.
 	Snapshot string
+	// FID is an alias for a file of a snapshot.
+	FID fid.FID
 	// Layout has the objects that it reads, and Size is extent.EOF if only the OSTs know it.
 	Layout layout.Layout
 	Size   uint64
@@ -33,7 +35,7 @@ func (r *Retention) Holders(list *history.List, n *record.Inode) (holders []Hold
 	present := n.Layout
 	withheld := layout.IsUnsettled(n.Layout) && r.t.HealEntry(n.FID) == record.HealRestored
 	add := func(snapshot string, n *record.Inode) error {
-		h := Holder{Snapshot: snapshot, Size: extent.EOF}
+		h := Holder{Snapshot: snapshot, FID: n.FID, Size: extent.EOF}
 		if n.SizeValid {
 			h.Size = n.Size
 		}
