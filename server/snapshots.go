@@ -20,7 +20,20 @@ func (n *Node) Snapshots(ctx context.Context, o snapshots.Order) (st snapshots.S
 func (m *mds) openSnapshots(fsName string) (err error) {
 	m.snapshots, err = snapshot.New(m.lifetime.ctx, snapshot.Options{
 		Name: m.name, FSName: fsName, Device: m.dev, Starts: m.dev.Starts(), MDT: m.mdt.Snapshots(), OSTs: m.objects, Healer: m.healer,
-		Purgeable: m.purgeable.onMDT, Format: m.groupFormat, Clock: m.n.now, Log: m.n.log, Stats: m.stats,
+		Purgeable: m.purgeable.onMDT, Disks: m.disksByName, Format: m.groupFormat, Clock: m.n.now, Log: m.n.log, Stats: m.stats,
 	})
 	return err
+}
+
+// disksByName is snapshot.Options.Disks.
+func (m *mds) disksByName(ctx context.Context) (map[string]uint64, error) {
+	config, err := m.link.mgc.Fetch(ctx)
+	if err != nil {
+		return nil, err
+	}
+	disks := map[string]uint64{}
+	for _, t := range config.Targets {
+		disks[string(t.Name)] = t.Disk
+	}
+	return disks, nil
 }

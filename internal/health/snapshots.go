@@ -76,7 +76,15 @@ func (s *Snapshots) findings(now time.Time) (found []admin.Finding) {
 
 // crowdOut reports whether space is short, and snapshots hold enough to matter.
 func (s *Snapshots) crowdOut() bool {
-	return s.Oldest != "" && s.Tightest.Below(snapshots.WarnFreePercent) && s.Bytes >= s.Tightest.Total/100*noticeablePercent
+	return s.Oldest != "" && s.Tightest.Below(snapshots.WarnFreePercent) && s.retained() >= s.Tightest.Total/100*noticeablePercent
+}
+
+// retained is what snapshots hold on the tightest target. Until that is known, it may be all that they hold.
+func (s *Snapshots) retained() int64 {
+	if s.Tightest.Retained == nil {
+		return s.Bytes
+	}
+	return min(*s.Tightest.Retained, s.Bytes)
 }
 
 func (s *Snapshots) spaceFinding() admin.Finding {

@@ -29,6 +29,12 @@ func TestSnapshotFindings(t *testing.T) {
 		{name: "full without snapshots", status: snapshots.Status{Tightest: free(1), Freeing: 50 * gib}},
 		{name: "enough room", status: snapshots.Status{Snapshots: two, Bytes: 50 * gib, Tightest: free(16)}},
 		{name: "snapshots hold little", status: snapshots.Status{Snapshots: two, Bytes: gib / 2, Tightest: free(1)}},
+		{
+			name: "snapshots lie on other disks",
+			status: snapshots.Status{
+				Snapshots: two, Bytes: 50 * gib, Tightest: &snapshots.Space{Total: 100 * gib, Free: gib, Retained: new(int64(gib / 2))},
+			},
+		},
 		{name: "space is unknown", status: snapshots.Status{Snapshots: two, Bytes: gib}},
 		{
 			name: "shrinking space", status: snapshots.Status{Snapshots: two, Bytes: 2 * gib, Tightest: free(10)},

@@ -100,6 +100,8 @@ type Space struct {
 	Target string `json:"target"`
 	Total  int64  `json:"total_bytes"`
 	Free   int64  `json:"free_bytes"`
+	// Retained is about how much of the target's disk only snapshots hold. It is nil while a quarter of the disk is free.
+	Retained *int64 `json:"retained_bytes,omitempty"`
 }
 
 // The shares of free space, in percent, below which health warns of snapshots, and below which the schedule pauses.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -104,6 +105,17 @@ func (s Snapshots) IsNeeded(f fid.FID) bool {
 	var n record.Inode
 	err := t.Get(f, &n)
 	return !mdd.IsGone(err) && (err != nil || t.Retention.IsNeeded(s.Catalog().List(), &n))
+}
+
+// EachKeptShare tells about how many bytes each object of a keeper takes. It tells nothing of an inode that is no keeper, or cannot be read.
+func (s Snapshots) EachKeptShare(f fid.FID, each func(ost layout.OSTIndex, bytes uint64)) {
+	t := s.h.ns.NewTxn()
+	t.SeesKeepers = true
+	var n record.Inode
+	var l layout.Layout
+	if t.Get(f, &n) == nil && n.IsKeeper() && n.DecodeLayout(&l) == nil {
+		mdd.EachShare(n.Kept().Bytes, &l, n.Size, each)
+	}
 }
 
 // EndKeeper removes a keeper and its objects, whether a snapshot needs them or not. It leaves any other inode alone.

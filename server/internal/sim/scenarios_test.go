@@ -71,6 +71,7 @@ func scenarios() map[string]scenario {
 		"reader follows an evicted writer":               {hosts: 3, run: (*run).writeAfterEviction},
 		"dead writer holds up only its own files":        {hosts: 3, run: (*run).snapshotBesideDeadWriter},
 		"new OST serves no snapshot that is gone":        {hosts: 3, run: (*run).restoreBesideNewOSTs},
+		"space of snapshots is known for each target":    {hosts: 3, run: (*run).fillBesideSnapshots},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
@@ -157,7 +158,8 @@ func (r *run) deleteOSTUnderRemovedFiles() {
 	time.Sleep(quietTime)
 	r.emptyOST(lost)
 	err := r.deleteOST(lost.ost)
-	for _, word := range []string{"2 entries of the trash", "2 files that only snapshots have", paths[3], "in the snapshots " + name} {
+	kept := inSnapshot(r.model.Snapshots[0], paths[0])
+	for _, word := range []string{"2 entries of the trash", "2 files that only snapshots have", paths[3], kept, "in the snapshots " + name} {
 		r.expect(status.Of(err) == status.NotEmpty && strings.Contains(err.Error(), word), "del_ost gives %v; want a refusal with %q", err, word)
 	}
 }
@@ -392,6 +394,28 @@ func (r *run) workBesideFullTrash() {
 	for _, h := range r.hosts {
 		h.oss.running.disk.Unfill()
 	}
+}
+
+// fillBesideSnapshots has snapshots that hold a part of each OST, as old blocks and as removed files, and next to nothing of the MDT.
+func (r *run) fillBesideSnapshots() {
+	const files = 8
+	paths := r.putFiles(files, striping{stripes: 1, copies: 3})
+	r.takeSnapshot()
+	r.unlinkFiles(paths[:files/2])
+	for _, at := range paths[files/2:] {
+		r.overwrite(at)
+	}
+	fill := func(s *service, target string, want int64) {
+		r.fillBut(s, target, diskBytes/10)
+		defer s.running.disk.Unfill()
+		time.Sleep(time.Minute)
+		list, err := r.mds().Snapshots(background, snapshots.Order{Verb: snapshots.List})
+		r.succeed("snapshot_list", err)
+		got := *list.Tightest.Retained
+		r.expect(max(got-want, want-got) < maxFileBytes, "snapshots are said to hold %d bytes of %s; want %d", got, list.Tightest.Target, want)
+	}
+	fill(r.leader().mds, mdtName, 0)
+	fill(r.hosts[1].oss, r.hosts[1].ost, files*maxFileBytes)
 }
 
 // replaceUnreadable empties and rewrites coded files while more of their OSTs are away than they have parity. Their snapshots keep the old bytes.

@@ -37,6 +37,7 @@ type MDT interface {
 	Open() (written []fid.FID, slots map[fid.Slot]bool)
 	Recall(ctx context.Context, slots ...fid.Slot) error
 	IsNeeded(f fid.FID) bool
+	EachKeptShare(f fid.FID, each func(ost layout.OSTIndex, bytes uint64))
 	EndKeeper(ctx context.Context, f fid.FID) error
 }
 
@@ -51,7 +52,9 @@ type Options struct {
 	OSTs   *osp.Set
 	// Purgeable gives the MDT's space.Account.Purgeable.
 	Purgeable func() uint64
-	Healer    *rebuild.Healer
+	// Disks tells the disk of each target, by its name.
+	Disks  func(context.Context) (map[string]uint64, error)
+	Healer *rebuild.Healer
 	// Format returns the highest on-disk format that may be stored.
 	Format func() uint64
 	Clock  func() time.Time
@@ -72,6 +75,8 @@ type Manager struct {
 	making  atomic.Pointer[string]
 	turn    *semaphore.Weighted
 	editing longlock.Mutex
+	// retained is nil while all targets have room.
+	retained atomic.Pointer[retained]
 }
 
 // New makes a manager that lives until ctx ends, and enters its parameters. Run must follow.
@@ -280,6 +285,7 @@ func (m *Manager) Status() (snapshots.Status, error) {
 			}
 		}
 	}
+	st.Tightest.Retained = m.retained.Load().on(st.Tightest.Target)
 	if len(list.All) == 0 {
 		st.Unaware = nil
 	}

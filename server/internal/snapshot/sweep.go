@@ -18,11 +18,16 @@ const (
 	keepersPage = 1024
 )
 
-// runSweeps frees what no snapshot needs, after the start and after each removal, until the manager's life ends.
+// runSweeps frees what no snapshot needs, after the start and after each removal, and surveys the rest, until the manager's life ends.
 func (m *Manager) runSweeps() {
 	var retry <-chan time.Time
+	survey := time.NewTimer(surveyEvery)
+	defer survey.Stop()
 	for {
 		select {
+		case <-survey.C:
+			survey.Reset(m.updateRetained())
+			continue
 		case <-m.sweeps:
 		case <-retry:
 		case <-m.life.Done():
@@ -74,6 +79,16 @@ func (m *Manager) pace() error {
 
 // sweepKeepers ends the keepers that no snapshot needs. It returns the first error, and goes on after it.
 func (m *Manager) sweepKeepers() (failure error) {
+	err := m.eachKeeper(func(f fid.FID) {
+		if !m.o.MDT.IsNeeded(f) {
+			failure = cmp.Or(failure, m.o.MDT.EndKeeper(m.life, f))
+		}
+	})
+	return errors.Join(failure, err)
+}
+
+// eachKeeper goes through the list of keepers, until the manager's life ends. fn may change the list.
+func (m *Manager) eachKeeper(fn func(fid.FID)) error {
 	book := m.catalog.Book
 	for from := history.KeeperKey(nil, fid.FID{}); m.life.Err() == nil; {
 		var page []fid.FID
@@ -85,13 +100,10 @@ func (m *Manager) sweepKeepers() (failure error) {
 			return listed && len(page) < keepersPage
 		}, func(*store.Damage) bool { return true })
 		if err != nil || len(page) == 0 {
-			return errors.Join(failure, err)
+			return err
 		}
 		for _, f := range page {
-			if m.o.MDT.IsNeeded(f) {
-				continue
-			}
-			failure = cmp.Or(failure, m.o.MDT.EndKeeper(m.life, f))
+			fn(f)
 		}
 		from = append(history.KeeperKey(nil, page[len(page)-1]), 0)
 	}

@@ -55,7 +55,7 @@ func (s *Shortage) gain(t *mdd.Txn, e *record.Trashed, n *record.Inode, l *layou
 	if !s.relievesOSTs(t, n) || l.Decode(n.Layout) != nil {
 		return u
 	}
-	eachShare(e, n, l, func(ost layout.OSTIndex, bytes uint64) {
+	mdd.EachShare(mdd.TrashUsageOf(e).OSTBytes, l, n.Size, func(ost layout.OSTIndex, bytes uint64) {
 		if !s.OnOST(ost) {
 			return
 		}

@@ -30,32 +30,9 @@ func (t *Trash) Survey(ctx context.Context) (Purgeable, error) {
 			sum.OnMDT += uint64(mdd.UsageOf(&n).Bytes)
 		}
 		if everywhere.relievesOSTs(txn, &n) && l.Decode(n.Layout) == nil {
-			eachShare(e, &n, &l, func(ost layout.OSTIndex, bytes uint64) { sum.OnOST[ost] += bytes })
+			mdd.EachShare(mdd.TrashUsageOf(e).OSTBytes, &l, n.Size, func(ost layout.OSTIndex, bytes uint64) { sum.OnOST[ost] += bytes })
 		}
 		return true, nil
 	})
 	return sum, err
-}
-
-// eachShare divides the space of the entry e among the objects of its inode n, which has the layout l, in proportion to their lengths.
-func eachShare(e *record.Trashed, n *record.Inode, l *layout.Layout, each func(ost layout.OSTIndex, bytes uint64)) {
-	var allLengths float64
-	eachLength(l, n.Size, func(_ layout.OSTIndex, length uint64) { allLengths += float64(length) })
-	density := float64(mdd.TrashUsageOf(e).OSTBytes) / max(allLengths, 1)
-	eachLength(l, n.Size, func(ost layout.OSTIndex, length uint64) { each(ost, uint64(float64(length)*density)) })
-}
-
-// eachLength tells how many bytes of a file of this size each object has. It is at least 1, since space may be allocated behind the end.
-func eachLength(l *layout.Layout, size uint64, each func(ost layout.OSTIndex, length uint64)) {
-	for i := range l.Components {
-		c := &l.Components[i]
-		for o := range c.Objects {
-			stripe := o.Index
-			if c.IsParity(stripe) {
-				stripe = c.SetOf(stripe).Index(0)
-			}
-			hole := c.ObjectSize(stripe, c.Extent.Start+1) // The objects of a later component begin with one.
-			each(o.OST, max(c.ObjectSize(stripe, size), hole)-hole+1)
-		}
-	}
 }
