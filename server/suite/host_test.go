@@ -66,7 +66,10 @@ func debian(t *testing.T) string {
 		run(t, "", "cp", "-a", from, root)
 	} else {
 		need(t, "debootstrap")
-		run(t, "", "debootstrap", "bookworm", root)
+		// It takes two minutes of a processor, and shares that with the builds of all tests. So only the job's own limit ends it.
+		if out, err := exec.CommandContext(t.Context(), "debootstrap", "bookworm", root).CombinedOutput(); err != nil {
+			t.Fatalf("debootstrap: %v\n%s", err, out)
+		}
 	}
 	return root
 }
