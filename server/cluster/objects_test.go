@@ -3,14 +3,17 @@ package cluster_test
 import (
 	"bytes"
 	"errors"
+	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/failpoint"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/lov"
+	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
 // This file is the conformance suite of package lov's objects. Each case runs on a file that lies in one object of each kind.
@@ -158,4 +161,21 @@ func TestObjectsOfEveryKindConform(t *testing.T) {
 			})
 		}
 	}
+}
+
+// TestResyncAwaitsALateClose: the report of a close takes longer than one RESYNC waits, as it does after a truncate on slow disks.
+func TestResyncAwaitsALateClose(t *testing.T) {
+	s := newHealCluster(t, "a", "b", "c")
+	s.mds.FailPoints = failpoint.New()
+	s.restartMDS()
+	coded := codedLayout(1 << 20)
+	h := s.m.createBy(coded.Append(nil), "f", syscall.O_RDWR)
+	s.m.write(h, healBytes(objectPiece), 0)
+	must(t, h.Fsync(bg))
+	if _, problem := s.mirror(h.FID(), wirepb.MirrorRequest_RESYNC); !strings.Contains(problem, "open for writing") {
+		t.Errorf("the resync of an open file says %q", problem)
+	}
+	must(t, s.mds.FailPoints.Arm("delay_request", "2500", "op:report_sizes+times:1"))
+	h.Release()
+	s.code(h.FID())
 }

@@ -15,7 +15,7 @@ func (h *Handler) startHealing() {
 	h.periods = heal.NewPeriods()
 	h.healing = heal.New(heal.Options{
 		Ops: h.ops, Periods: h.periods, Objects: h.o.Objects, Limits: h.o.Limits, HasLimit: h.hasLimit,
-		HasWriter: h.opens.hasWriter, TaintWriters: h.opens.taint, NewFID: (&ownFIDs{h: h}).next,
+		HasWriter: h.opens.hasWriter, WritersAreLeaving: h.opens.writersAreLeaving, TaintWriters: h.opens.taint, NewFID: (&ownFIDs{h: h}).next,
 		OldClients: h.usedByOldClient, OldWriters: h.hasOldWriters, Reattached: h.suspects.reattached, Format: h.format,
 	})
 }

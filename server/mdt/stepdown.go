@@ -168,13 +168,7 @@ func (t *openTable) runRound(ctx context.Context, f fid.FID, r round) {
 
 // ask asks one writer to step down, and reports whether it is no longer active.
 func (t *openTable) ask(ctx context.Context, f fid.FID, asked activeWriter) (agreed bool) {
-	var reply wirepb.StepDownReply
-	body := &wirepb.WriterRequest{Seq: uint64(f.Seq), Oid: f.OID}
-	err := asked.x.locks.Notify(ctx, &rpc.Request{Op: wire.OpStepDown, Body: body, Reply: &reply})
-	state := wire.WritersActive
-	if err == nil && reply.State != 0 {
-		state = wire.WritersOf(reply.State)
-	}
+	state := sendStepDown(ctx, f, asked.x)
 	agreed = true
 	t.peek(f, func(v *openFile) {
 		w := v.find(asked.x)
@@ -190,6 +184,35 @@ func (t *openTable) ask(ctx context.Context, f fid.FID, asked activeWriter) (agr
 		}
 	})
 	return agreed
+}
+
+// writersAreLeaving asks all writers of a file whether they have closed it, so that only their reports are to come. It changes nothing here.
+func (t *openTable) writersAreLeaving(ctx context.Context, f fid.FID) bool {
+	var writers []writer
+	t.peek(f, func(v *openFile) { writers = slices.Clone(v.writers) })
+	ctx, cancel := context.WithTimeout(ctx, silentWriterPause)
+	defer cancel()
+	for _, w := range writers {
+		if !w.x.knowsStepDown() || w.x.locks == nil {
+			return false
+		}
+		// A client that has had the reply to its report meanwhile knows nothing of the file, and calls itself active.
+		if sendStepDown(ctx, f, w.x) != wire.WritersNone && t.isWriter(f, w.x) {
+			return false
+		}
+	}
+	return true
+}
+
+// sendStepDown returns what a writer says that it is from now on. Without a reply it is active.
+func sendStepDown(ctx context.Context, f fid.FID, x *export) wire.Writers {
+	var reply wirepb.StepDownReply
+	body := &wirepb.WriterRequest{Seq: uint64(f.Seq), Oid: f.OID}
+	err := x.locks.Notify(ctx, &rpc.Request{Op: wire.OpStepDown, Body: body, Reply: &reply})
+	if err != nil || reply.State == 0 {
+		return wire.WritersActive
+	}
+	return wire.WritersOf(reply.State)
 }
 
 // resume serves RESUME.

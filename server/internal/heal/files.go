@@ -50,6 +50,8 @@ type Options struct {
 	HasLimit func(*quota.Account) bool
 	// HasWriter reports whether any client is a writer of a file.
 	HasWriter func(fid.FID) bool
+	// WritersAreLeaving is Files.WritersAreLeaving. No lock is held.
+	WritersAreLeaving func(context.Context, fid.FID) bool
 	// TaintWriters makes no size report of a file's present writers the whole truth.
 	TaintWriters func(fid.FID)
 	// OldClients reports whether a client that knows no mirrors may be using a file, which is mirrored or not.
@@ -250,4 +252,9 @@ func (g *Files) ReadDoM(f fid.FID, b []byte, offset uint64) (read []byte, size u
 	}
 	read = b[:min(uint64(len(b)), size-offset)]
 	return read, size, o.Txn.ReadAt(f, &data, read, int(offset))
+}
+
+// WritersAreLeaving asks the writers of a file, and reports whether all have closed it. It waits for some seconds at most.
+func (g *Files) WritersAreLeaving(ctx context.Context, f fid.FID) bool {
+	return g.o.WritersAreLeaving(ctx, f)
 }

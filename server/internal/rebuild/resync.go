@@ -75,7 +75,8 @@ func (h *Healer) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.Mir
 			failure = cmp.Or(h.whyDegraded(x), x.whyUncoded())
 		}
 		var closed <-chan time.Time
-		if errors.Is(failure, errWritten) && first { // A close is reported in the background, and nothing announces it here.
+		// A close is reported in the background, and nothing announces it here. The first request gives the kernel time to pass it to the client.
+		if errors.Is(failure, errWritten) && (first || h.o.Files.WritersAreLeaving(ctx, f)) {
 			pending, closed = true, time.After(busyTick/10)
 		}
 		if !pending && (failure == nil || !x.expectsOST()) {
