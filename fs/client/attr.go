@@ -185,6 +185,12 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 	if valid.Has(attr.ValidSize) && want.Size > attr.SizeMax {
 		return status.FileTooBig
 	}
+	if valid.Any(attr.ValidMode | attr.ValidUID | attr.ValidGID) {
+		if err := c.barLocalOpens(ctx, f, ""); err != nil {
+			return err
+		}
+		defer c.allowLocalOpens(f, "")
+	}
 	e := c.entry()
 	defer c.putEntry(e)
 	set := mdc.Setting{Valid: valid, Attr: s.Attr}

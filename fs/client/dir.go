@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
@@ -66,12 +67,8 @@ type Dir struct {
 func (c *Client) OpenDir(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32) (*Dir, error) {
 	e := c.entry()
 	defer c.putEntry(e)
-	k := c.meta.Begin(f, e)
-	if err := c.meta.Opens.WithRoom(ctx, func() error { return c.mdts.Of(f).MDC.Open(ctx, who, f, flags, e) }); err != nil {
+	if err := c.openDir(ctx, who, f, flags, e); err != nil {
 		return nil, err
-	}
-	if e.Attr.FID == f {
-		c.meta.Keep(&k, e, metacache.Entry{})
 	}
 	d := &Dir{c: c, f: f, who: *who, handle: e.Handle, sizes: new(listing), held: c.meta.Names.Knows(f.Ino()) || c.deferrer().Holds(f)}
 	d.opened, d.atime = e.Attr, c.atimePolicy(&e.Attr, flags)
@@ -79,16 +76,35 @@ func (c *Client) OpenDir(ctx context.Context, who *mdc.Caller, f fid.FID, flags 
 	return d, nil
 }
 
+// openDir gets a directory's handle and attributes, without a request where it can.
+func (c *Client) openDir(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32, e *mdc.Entry) error {
+	by := c.meta.Opens.Opener(who, f, flags&^syscall.O_DIRECTORY)
+	if by != nil && c.mayOpenLocally(f) && c.meta.Opens.OpenDirLocally(ctx, by, f, e) {
+		return nil
+	}
+	k := c.meta.Begin(f, e)
+	if err := c.meta.Opens.WithRoom(ctx, func() error { return c.mdts.Of(f).MDC.Open(ctx, who, f, flags, e) }); err != nil {
+		return err
+	}
+	if e.Attr.FID == f {
+		c.meta.Keep(&k, e, metacache.Entry{})
+	}
+	return nil
+}
+
 // FID is the folder's.
 func (d *Dir) FID() fid.FID { return d.f }
 
 // Release ends the use of the folder. It waits for nothing.
 func (d *Dir) Release() {
-	r := mdc.Report{FID: d.f, Handle: d.handle}
+	mdt := d.c.mdts.Of(d.f).MDC
+	r := mdc.Report{FID: d.f, Handle: mdt.CloseLocally(d.handle)}
 	if d.accessed.Load() {
 		r = d.c.withAtime(r)
 	}
-	d.c.mdts.Of(d.f).MDC.QueueReport(r)
+	if r.Handle != 0 || r.Valid != 0 {
+		mdt.QueueReport(r)
+	}
 	if d.mu.TryLock() {
 		defer d.mu.Unlock()
 		if d.buf != nil {

@@ -19,6 +19,7 @@
 // Invariant: Revoke waits for no request to a server and for no request of an application, but where it gives back the LAYOUT lock of a file that
 // has bytes without objects, or objects that may be replaced: then it waits for calls on that file's data, which wait for no lock of the MDT but
 // DOM, and a second at most for the lock's renewal. DOM is a lock of its own, and package dom says what its Revoke waits for.
+// Revoke also waits for the registration of local opens, which waits for no client.
 //
 // Invariant: who asks for anything of such a file's data has no lock of the MDT pinned, or has called lov.File.Hold before.
 //

@@ -412,7 +412,7 @@ func (h *Handle) Release() {
 		h.unlockAll()
 	}
 	h.leavePages()
-	id := h.id
+	id := h.in.mdt.MDC.CloseLocally(h.id)
 	if h.shared != nil {
 		if file := h.in.data(); file != nil {
 			h.c.openAhead.medium.closed(file.Size(), h.bytesRead.Load())

@@ -29,6 +29,7 @@ type inode struct {
 	io       ioLock
 	lastPage LastPage
 	refills  Refills
+	report   sentReport
 	// queuedTruncate says that the kernel holds the inode's lock for a truncate that has yet to get its turn: see truncatenotice.go.
 	queuedTruncate atomic.Bool
 	// filled says that the kernel has read pages.

@@ -189,6 +189,10 @@ func (c *Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	if c.opts.readOnly(parent) {
 		return status.ReadOnly
 	}
+	if err := c.barLocalOpens(ctx, parent, entry); err != nil {
+		return err
+	}
+	defer c.allowLocalOpens(parent, entry)
 	var out mdc.Unlinked
 	hidden := c.meta.Hide(metacache.Entry{Parent: parent, Name: entry})
 	pk := c.meta.BeginEntries(parent)
@@ -264,6 +268,14 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 	if r.Flags&^(RenameNoReplace|RenameExchange|RenameWhiteout) != 0 {
 		return status.Invalid
 	}
+	if err := c.barLocalOpens(ctx, r.From, r.FromName); err != nil {
+		return err
+	}
+	defer c.allowLocalOpens(r.From, r.FromName)
+	if err := c.barLocalOpens(ctx, r.To, r.ToName); err != nil {
+		return err
+	}
+	defer c.allowLocalOpens(r.To, r.ToName)
 	named := metacache.Entry{Parent: r.To, Name: r.ToName}
 	c.meta.WillName(named)
 	defer c.meta.ForgetAbsent(named)

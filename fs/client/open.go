@@ -36,15 +36,11 @@ func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening
 	if by != nil && !o.adopted {
 		head := c.heads.Open(f)
 		defer head.Close() // The file has it in use by then.
-		c.openAhead.fetchIfDue(ctx, who, by, f)
-		ahead := false
-		if c.opts.Leased == nil || c.opts.Leased() {
-			o.shared, ahead = c.meta.Opens.Use(ctx, by, f, e, head)
+		local := c.openFileLocally(ctx, by, f, e, head)
+		if !local {
+			o.shared = c.useCachedOpen(ctx, who, by, f, e, head)
 		}
-		if ahead {
-			c.openAhead.used(f)
-		}
-		if o.shared != nil {
+		if local || o.shared != nil {
 			head.SetUser(who.UID)
 			head.Reopened(who.Job)
 			return c.opened(ctx, e, in, &o, a)
@@ -86,6 +82,19 @@ func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening
 		o.shared = c.meta.Opens.Add(by, &k, e, 1)
 	}
 	return c.opened(ctx, e, in, &o, a)
+}
+
+// useCachedOpen reads ahead across files if that is due, and then is metacache.Opens.Use.
+func (c *Client) useCachedOpen(ctx context.Context, who *mdc.Caller, by *metacache.Opener, f fid.FID, e *mdc.Entry, head metacache.DoM) *metacache.Open {
+	c.openAhead.fetchIfDue(ctx, who, by, f)
+	if !c.leased() {
+		return nil
+	}
+	shared, ahead := c.meta.Opens.Use(ctx, by, f, e, head)
+	if ahead {
+		c.openAhead.used(f)
+	}
+	return shared
 }
 
 // opening is what an open was asked with, and in which eviction epoch.

@@ -345,6 +345,21 @@ func (in *inode) lostLocked(err error) {
 	}
 }
 
+// sentReport is the queued report of a file that is on its way. It belongs to the goroutine of the queue.
+type sentReport struct {
+	before metacache.Request
+	// cached says that the attributes of its reply are cached.
+	cached bool
+}
+
+// Sending implements mdc.AttrReporter.
+func (in *inode) Sending() { in.report = sentReport{before: in.c.meta.BeginReport(in.fid)} }
+
+// TakeAttr implements mdc.AttrReporter.
+func (in *inode) TakeAttr(a attr.Attr) {
+	in.report.cached = in.c.meta.KeepReported(&in.report.before, &a)
+}
+
 // Reported ends the reference that a queued report holds: the MDT knows now what this mount knew.
 func (in *inode) Reported(error) {
 	in.mu.Lock()
@@ -355,8 +370,10 @@ func (in *inode) Reported(error) {
 	}
 	taken := in.closing.next == metacache.RemovedNext && in.handles == 0
 	in.mu.Unlock()
-	// What is cached of its attributes is of before.
-	in.c.meta.Changed(in.fid)
+	if !in.report.cached { // What is cached of its attributes is of before.
+		in.c.meta.Changed(in.fid)
+	}
+	in.report = sentReport{}
 	in.c.put(in)
 	if taken {
 		in.mdt.Locks.GiveUp([]lockcache.Part{{Res: ldlm.InodeRes(in.fid)}})

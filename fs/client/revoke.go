@@ -8,6 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/internal/lmv"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lockcache"
 )
@@ -57,7 +58,7 @@ func (o *Owner) attach(c *Client, mdt *lmv.MDT) {
 }
 
 // Revoke implements lockcache.Owner: what the bits cover is dropped here and in the kernel. It waits for no request, but for those to the OSTs
-// of calls that rely on a layout which may change, and for those that bring the MDT what was gathered under DOM.
+// of calls that rely on a layout which may change, and for those that bring the MDT what was gathered under DOM, or local opens.
 func (o *Owner) Revoke(ctx context.Context, r *lockcache.Revocation) {
 	c := o.c.Load()
 	if c == nil || r.Res.Type != ldlm.TypeInodeBits {
@@ -83,6 +84,10 @@ func (o *Owner) Revoke(ctx context.Context, r *lockcache.Revocation) {
 	}
 	if r.Bits&ldlm.Layout != 0 && !r.Discard {
 		c.relayout(ctx, ino, r.Why)
+	}
+	// After the cached inode has lost the bits, so that no local open follows. Those under a lost lock are left to the recovery.
+	if r.Bits&metacache.LocalOpenBits != 0 && r.Why != lockcache.WhyEvicted {
+		_ = o.mdt.MDC.Register(ctx, f) // It fails when the mount ends.
 	}
 }
 

@@ -45,7 +45,7 @@ func (t Takeover) Flush(ctx context.Context) error {
 			})
 		}
 	}
-	err := errors.Join(drops.Wait(), c.awaitPostponed(ctx), c.retire.drain(ctx))
+	err := errors.Join(drops.Wait(), c.awaitPostponed(ctx), c.retire.drain(ctx), c.mdts.First().MDC.RegisterAll(ctx))
 	if err != nil {
 		return err
 	}

@@ -42,6 +42,9 @@ func (d *Data) take(p *wirepb.Data) error {
 
 // ReadData fills into with a file's bytes on the MDT from their start, and tells how many came. It waits for no client: the caller has the lock.
 func (m *MDC) ReadData(ctx context.Context, f fid.FID, job, into []byte, out *Data) (int, error) {
+	if err := m.registerForRead(ctx, f); err != nil { // The request has no user, so only an open permits it.
+		return 0, err
+	}
 	q, p := wirepb.ReadDataRequestFromVTPool(), wirepb.ReadDataReplyFromVTPool()
 	defer q.ReturnToVTPool()
 	defer p.ReturnToVTPool()

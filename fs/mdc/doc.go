@@ -11,9 +11,11 @@
 //
 //   - mark: a file that this client may have written and whose size the MDT does not know yet.
 //
+//   - local open: an open for reading that the MDT does not know of. To register it is to tell the MDT (localopen.go).
+//
 // An MDT that was started again gets back (Restore): every open whose close it has not answered, closes on their way included, and
 // every mark. A close that was on its way meanwhile is sent once more under a new number: an answer from the MDT's disk does
 // not close what was handed back.
 //
-// Lock order: MDC.seqMu, closer.mu and opens.mu stand alone; none is held across a request.
+// Lock order: MDC.seqMu, closer.mu, opens.mu and localOpens.mu stand alone; none is held across a request.
 package mdc

@@ -120,7 +120,8 @@ type MDC struct {
 
 	closes closer
 	opens  opens
-	// chosen counts the handles that this client has chosen: see OpenAhead.
+	local  localOpens
+	// chosen counts the handles that this client has chosen: see OpenAhead and OpenLocally.
 	chosen atomic.Uint64
 	// trashOn is what the last reply has said of the trash.
 	trashOn atomic.Bool
@@ -248,6 +249,7 @@ func (m *MDC) entry(ctx context.Context, op wire.Op, body rpc.Message, out *Entr
 	if out.Transno = r.Transno; err == nil {
 		out.Bytes = out.Bytes[:r.N]
 		err = out.take(op, p)
+		m.local.allowed.Store(p.LocalOpens)
 	}
 	m.done(r)
 	if locks {

@@ -11,6 +11,7 @@ import (
 // register enters the parameters under Lustre's names below at, such as "mdc.strake-MDT0000-mdc.".
 func (m *MDC) register(reg *stats.Registry, at string) {
 	reg.Func(at+"queued_reports", "Closes, sizes and times that wait for a request, or for its reply.", m.closes.unanswered)
+	reg.Func(at+"unregistered_opens", "Open files and directories of which the MDT does not know.", m.local.count)
 	for _, p := range []struct {
 		name, help string
 		get        func(reads, mods int) int

@@ -11,6 +11,9 @@ import (
 
 // Permit implements permit.Issuer.
 func (m *MDC) Permit(ctx context.Context, f fid.FID, o permit.Object) ([]byte, error) {
+	if err := m.registerForCall(ctx, Subject{FID: f}); err != nil { // A file may have got objects since its local open.
+		return nil, err
+	}
 	q, p := &wirepb.PermitRequest{Seq: uint64(f.Seq), Oid: f.OID, Ost: o.OST, Group: o.ID.Group, Id: o.ID.ID}, &wirepb.PermitReply{}
 	_, err := m.call(ctx, wire.OpPermit, q, p, nil)
 	return p.Capabilities, err

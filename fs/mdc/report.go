@@ -51,6 +51,32 @@ type Reporter interface {
 	Reported(err error)
 }
 
+// AttrReporter is a Reporter that takes the attributes which a last report leaves. The queue's goroutine calls all its methods, and none may wait.
+type AttrReporter interface {
+	// Sending comes before each request with the report.
+	Sending()
+	// TakeAttr comes before Reported, if the reply has the attributes.
+	TakeAttr(a attr.Attr)
+}
+
+// passAttrs gives the attributes of a reply to the AttrReporters of its reports. Both lists have the same order.
+func passAttrs(reports []Report, attrs []*wirepb.Attr) {
+	var a attr.Attr
+	for _, p := range attrs {
+		if wire.Attr(p, &a) != nil {
+			return // The client asks for them.
+		}
+		i := slices.IndexFunc(reports, func(r Report) bool { return r.FID == a.FID })
+		if i < 0 {
+			return
+		}
+		if to, ok := reports[i].Notify.(AttrReporter); ok {
+			to.TakeAttr(a)
+		}
+		reports = reports[i+1:]
+	}
+}
+
 func (r *Report) put(p *wirepb.SizeReport) {
 	p.Seq, p.Oid = uint64(r.FID.Seq), r.FID.OID
 	p.Size, p.Blocks, p.BlocksAt = r.Size, r.Blocks, r.BlocksAt
@@ -93,6 +119,9 @@ func (m *MDC) send(ctx context.Context, reports []Report) error {
 			q.Reports[i] = new(wirepb.SizeReport)
 		}
 		reports[i].put(q.Reports[i])
+		if to, ok := reports[i].Notify.(AttrReporter); ok {
+			to.Sending()
+		}
 		if r.Covered == nil && reports[i].write != nil {
 			r.Covered = func() bool { return covered(reports) }
 		}
@@ -110,6 +139,7 @@ func (m *MDC) send(ctx context.Context, reports []Report) error {
 	if err != nil {
 		return err
 	}
+	passAttrs(reports, reply.Attrs)
 	return answerWrites(reports, reply.Data)
 }
 

@@ -50,6 +50,7 @@ func (o *opens) init() { o.handles, o.cuts = map[uint64]opened{}, map[fid.FID]Ma
 
 // Evicted tells that the MDT has dropped this client: what was open is not handed back any more. It does not wait.
 func (m *MDC) Evicted() {
+	m.local.forget()
 	m.opens.mu.Lock()
 	defer m.opens.mu.Unlock()
 	m.opens.init()
@@ -147,6 +148,13 @@ func (m *MDC) Disown(handle uint64) {
 	delete(m.opens.handles, handle)
 }
 
+func (o *opens) has(handle uint64) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	_, found := o.handles[handle]
+	return found
+}
+
 // Opens tells how many opens the MDT knows of this client.
 func (m *MDC) Opens() int {
 	m.opens.mu.Lock()
@@ -193,6 +201,9 @@ const reopenBatch = 128
 // Restore hands the opens back to an MDT that was started again, and tells of which files this client is a writer, besides those
 // whose reports are queued. refused hears of each file that the MDT does not take back. It is for rpc.ImportOptions.Restore.
 func (m *MDC) Restore(ctx context.Context, v *rpc.Recovery, writers []Mark, refused func(f fid.FID, err error)) error {
+	if err := m.restoreLocal(ctx, v, refused); err != nil { // First: an open whose registration is just ending is in both lists, never in neither.
+		return fmt.Errorf("mdc: handing local opens back: %w", err)
+	}
 	list := m.held(writers)
 	if len(list) == 0 {
 		return nil

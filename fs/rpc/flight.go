@@ -65,6 +65,8 @@ type flight struct {
 	into  []byte
 	// orphan: Do has left; the table gives the slot back when the reply comes.
 	orphan bool
+	// abandoned points to table.abandoned while that counts this request, and otherwise nil.
+	abandoned *atomic.Int32
 	// ended is closed when the flight is freed; nil where nobody waits for that. See Request.InFlight.
 	ended chan struct{}
 	// filling: the reader is writing into into.
@@ -82,6 +84,8 @@ type table struct {
 	late func(op wire.Op, request, reply []byte)
 	// kept gets the modifying requests that are answered, before their callers have the answer; nil keeps none.
 	kept *replayLog
+	// abandoned counts the modifying requests whose Do has left, and that may still be carried out.
+	abandoned atomic.Int32
 
 	mu    sync.Mutex
 	seq   uint64        // upper bits of the last xid; guarded by mu
@@ -305,6 +309,10 @@ func (f *flight) freeLocked() *slots {
 	f.state, f.link, f.into, f.orphan, f.filling = flightFree, nil, nil, false, false
 	f.xid, f.sent, f.sentAt = 0, false, 0
 	f.waitingSince.Store(0)
+	if f.abandoned != nil {
+		f.abandoned.Add(-1)
+		f.abandoned = nil
+	}
 	if f.ended != nil {
 		close(f.ended)
 		f.ended = nil
@@ -338,6 +346,10 @@ func (t *table) watch(f *flight) <-chan struct{} {
 // orphan is waiting for the next connection.
 func (t *table) abandon(f *flight) (resend bool) {
 	t.mu.Lock()
+	if f.op.Modifies() && f.abandoned == nil {
+		f.abandoned = &t.abandoned
+		f.abandoned.Add(1)
+	}
 	switch f.state {
 	case flightSent:
 		f.orphan, f.into = true, nil

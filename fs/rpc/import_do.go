@@ -98,6 +98,9 @@ func (i *Import) do(ctx context.Context, r *Request, pool *slots) error {
 	return err
 }
 
+// HasAbandonedChanges reports whether a modifying request may still be carried out, or reach OnLate, although its Do has returned.
+func (i *Import) HasAbandonedChanges() bool { return i.table.abandoned.Load() > 0 }
+
 // RetryLimit is that of the options.
 func (i *Import) RetryLimit() time.Duration { return i.o.RetryLimit }
 

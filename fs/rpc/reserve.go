@@ -40,7 +40,8 @@ func ofOST(op wire.Op) bool { return op>>8 == wire.OpRead>>8 }
 
 // reserveFlag returns wire.FlagReserve for a flight of the reserve that the server cannot tell by its operation.
 func (i *Import) reserveFlag(f *flight) wire.FrameFlags {
-	if (f.pool == i.priorMods || f.pool == i.priorRead) && !f.op.Prior() && i.marksReserve.Load() {
+	knownAsPrior := f.op.Prior() && f.op != wire.OpRegisterOpens // That one may be resent to a server of 0.3.0.
+	if (f.pool == i.priorMods || f.pool == i.priorRead) && !knownAsPrior && i.marksReserve.Load() {
 		return wire.FlagReserve
 	}
 	return 0

@@ -109,6 +109,8 @@ const (
 	OpSnapshotDiff
 	// OpResume makes a writer that has stepped down active again (WriterRequest, Empty). It waits for other clients' UPDATE locks.
 	OpResume
+	// OpRegisterOpens tells of opens that a client has made under its locks (OpenAheadRequest, OpenAheadReply). It waits for nothing.
+	OpRegisterOpens
 )
 
 // Operations of an OST.
@@ -188,7 +190,7 @@ var opNames = map[Op]string{
 	OpTrash: "trash", OpReclaim: "reclaim", OpDelegate: "delegate", OpBatch: "batch", OpRecall: "writeback_recall",
 	OpProve: "prove", OpAnnounceTruncate: "announce_truncate", OpTruncateNotice: "truncate_notice", OpReissue: "reissue",
 	OpSnapshot: "snapshot", OpSnapshotDiff: "snapshot_diff", OpReserve: "reserve",
-	OpResume: "resume", OpStepDown: "step_down",
+	OpResume: "resume", OpStepDown: "step_down", OpRegisterOpens: "register_opens",
 }
 
 // Known reports whether the operation is one of this version.
@@ -220,7 +222,7 @@ func (o Op) Bulk() bool { return o == OpRead || o == OpWrite }
 func (o Op) Prior() bool {
 	switch o {
 	case OpClose, OpReportSizes, OpPing, OpConnect, OpDisconnect, OpReplayDone, OpReplay, OpReopen, OpConvert, OpCancel, OpProlong, OpFlock,
-		OpPermit, OpFailCopy, OpDelegate, OpBatch:
+		OpPermit, OpFailCopy, OpDelegate, OpBatch, OpRegisterOpens:
 		return true
 	}
 	return false

@@ -11,6 +11,21 @@ type Rule func(c *attr.Cred, n Inode) error
 // Certain reports whether the MDT is certain to permit what a rule checks. a is nil if the inode's attributes are not known.
 // False is no refusal: the MDT has to be asked.
 func Certain(caller *attr.Cred, a *attr.Attr, trusted bool, rule Rule) bool {
+	c, n := worstCase(caller, a, trusted)
+	return rule(&c, Inode{Attr: &n}) == nil
+}
+
+// CertainToOpen is Certain for MayOpen with these flags.
+func CertainToOpen(caller *attr.Cred, a *attr.Attr, trusted bool, flags uint32) bool {
+	if flags&ONoatime != 0 && caller.UID == 0 && !trusted { // That is for the owner, and a squashed root does not own root's files.
+		return false
+	}
+	c, n := worstCase(caller, a, trusted)
+	return MayOpen(&c, Inode{Attr: &n}, flags) == nil
+}
+
+// worstCase returns a caller and an inode with no more rights than the MDT may find.
+func worstCase(caller *attr.Cred, a *attr.Attr, trusted bool) (attr.Cred, attr.Attr) {
 	c := *caller
 	c.Uncheck()
 	n := attr.Attr{Mode: attr.TypeDir, UID: c.UID + 1}
@@ -29,7 +44,7 @@ func Certain(caller *attr.Cred, a *attr.Attr, trusted bool, rule Rule) bool {
 	if !trusted {
 		c.SetCaps(attr.CapsAll, false)
 	}
-	return rule(&c, Inode{Attr: &n}) == nil
+	return c, n
 }
 
 // commonBits are the permissions that a mode gives to owner, group and others alike, as one octal digit.

@@ -248,6 +248,23 @@ func (j *job) probeMissingNames() {
 	j.counted(probe)
 }
 
+func (j *job) readOwnSmallFiles() {
+	const files = 20
+	must(j.t, unix.Mkdir(filepath.Join(j.here, "build"), 0o755))
+	for file := range files {
+		j.write(j.here, fmt.Sprint("build/", file), 4096)
+	}
+	j.counted(func() {
+		entries, err := os.ReadDir(filepath.Join(j.here, "build"))
+		if err != nil || len(entries) != files {
+			j.t.Fatal(len(entries), err)
+		}
+		for _, entry := range entries {
+			j.read(j.here, "build/"+entry.Name(), 4096)
+		}
+	})
+}
+
 func (j *job) statBelowBusyParent() {
 	must(j.t, os.MkdirAll(filepath.Join(j.there, "project/data"), 0o755))
 	j.write(j.there, "project/data/f", 0)

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
@@ -102,6 +103,9 @@ func (q *request) commitReport(reports []*wirepb.SizeReport, l load) error {
 	if err := q.commit(m); err != nil {
 		return err
 	}
+	if q.x.Features().Has(wire.FeatureLocalOpens) {
+		q.attachFinalAttrs(reports)
+	}
 	n := store.Transno(q.c.Transno)
 	for i, r := range reports {
 		f := &q.sizes.files[i]
@@ -115,6 +119,29 @@ func (q *request) commitReport(reports []*wirepb.SizeReport, l load) error {
 		}
 	}
 	return nil
+}
+
+// attachFinalAttrs adds the attributes of the files that have no writer left to a reply that was published. They would make the
+// reply slot, which is written to disk, several times as large.
+func (q *request) attachFinalAttrs(reports []*wirepb.SizeReport) {
+	m := &q.rep.finalAttrs
+	m.Attrs = slices.Grow(m.Attrs[:0], len(reports))[:len(reports)] // with the elements of earlier replies
+	count := 0
+	for i, r := range reports {
+		f := &q.sizes.files[i]
+		if !r.Done || !f.changed || !f.SizeValid || f.Nlink == 0 || f.InTrash() {
+			continue
+		}
+		if m.Attrs[count] == nil {
+			m.Attrs[count] = new(wirepb.Attr)
+		}
+		q.putAttr(m.Attrs[count], &f.Inode)
+		count++
+	}
+	m.Attrs = m.Attrs[:count]
+	if count > 0 {
+		_ = extendReply(q.op.Env, q.c, m) // Without the attributes the client asks for them.
+	}
 }
 
 // isRecount reports whether r tells blocks alone: those that OSTs have counted anew.

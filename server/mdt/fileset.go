@@ -59,7 +59,7 @@ func (g *guard) reach(f fid.FID) error {
 		return nil
 	}
 	op, held := g.c.Header.Op, g.xs.holds(f) != 0
-	if held && op != wire.OpOpen && op != wire.OpLink {
+	if held && op != wire.OpOpen && op != wire.OpRegisterOpens && op != wire.OpLink {
 		return nil
 	}
 	for tried := (record.Stamp{Transno: math.MaxUint64}); ; {

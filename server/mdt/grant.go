@@ -192,17 +192,12 @@ func (g *grants) attach(c *rpc.Call) {
 	if m.Locks = g.list(); len(m.Locks) == 0 {
 		return
 	}
-	raw := c.RawReply
-	b := g.e.Alloc(len(raw) + m.SizeVT())
-	copy(b, raw)
-	if _, err := m.MarshalToSizedBufferVT(b[len(raw):]); err != nil {
+	if err := extendReply(g.e, c, m); err != nil {
 		for len(g.granted) > 0 {
 			g.ungrant()
 		}
 		g.ungrantData()
-		return
 	}
-	c.RawReply = b
 }
 
 // finish takes the locks back that an error keeps from the client, and remembers the others in case the reply is lost.

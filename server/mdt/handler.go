@@ -356,7 +356,7 @@ func (h *Handler) registerStats() {
 func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.RootSeq, r.RootOid = uint64(rootFID.Seq), rootFID.OID
 	r.Features |= uint64(wire.FeatureSharing | wire.FeatureMirror | wire.FeatureWriteBack | wire.FeatureTruncateNotice | wire.FeatureErasure)
-	r.Features |= uint64(wire.FeatureStepDown)
+	r.Features |= uint64(wire.FeatureStepDown | wire.FeatureLocalOpens)
 	if xs, ok := x.State.(*export); ok && !xs.knowsStepDown() {
 		h.activateAll(xs)
 	}
@@ -416,6 +416,8 @@ func (q *request) serve() error {
 		return announceTruncate(q)
 	case wire.OpResume:
 		return q.resume()
+	case wire.OpRegisterOpens:
+		return registerOpens(q)
 	case wire.OpSnapshotDiff:
 		return snapshotDiff(q)
 	case wire.OpDelegate:

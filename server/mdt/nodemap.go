@@ -282,14 +282,15 @@ func (g *guard) listQuota(ctx context.Context, who *attr.Cred, k nodemap.Kind, m
 }
 
 // confine takes out of a report what the client may not say. The other reports of its batch bring data, so none is refused for it.
-func (g *guard) confine(f fid.FID, r *wirepb.SizeReport) {
+func (g *guard) confine(n *record.Inode, r *wirepb.SizeReport) {
+	f := n.FID
 	r.Exempt = r.Exempt && !g.policy.Squashes()
 	held := g.xs.holds(f)
 	if held&permit.Write != 0 {
 		return
 	}
 	r.Valid &^= uint32(attr.ValidMtime)
-	if held == 0 {
+	if held == 0 && !g.mayHaveOpenedLocally(n) {
 		r.Valid &^= uint32(attr.ValidAtime)
 	}
 	if g.frozen() || g.reach(f) != nil {

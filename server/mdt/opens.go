@@ -63,7 +63,7 @@ type openShard struct {
 }
 
 // openTable holds the open inodes of one MDT. What changes whether an inode is open at all happens under its bit OPEN too: in
-// mode CW to open it, EX to unlink or close it, and to become a writer or cease to be one, but for an evicted one.
+// mode CW to open it, EX to unlink or close it, and to become a writer or cease to be one, but for an evicted one. See also registerOpens.
 type openTable struct {
 	shards [openShards]openShard
 	// activations counts the times that any writer was made active.

@@ -2,6 +2,7 @@ package mdt
 
 import (
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
@@ -42,10 +43,22 @@ func (q *request) reencode(m rpc.Message) {
 	}
 }
 
+// extendReply adds the fields of m to a reply that was published. What the slot keeps for a resend stays as it was.
+func extendReply(e *env.Env, c *rpc.Call, m rpc.Message) error {
+	raw := c.RawReply
+	b := e.Alloc(len(raw) + m.SizeVT())
+	copy(b, raw)
+	if _, err := m.MarshalToSizedBufferVT(b[len(raw):]); err != nil {
+		return err
+	}
+	c.RawReply = b
+	return nil
+}
+
 // entryReply fills the entry reply with an inode.
 func (q *request) entryReply(n *record.Inode) *wirepb.EntryReply {
 	r := &q.rep.entry
-	*r = wirepb.EntryReply{Attr: &q.rep.attr}
+	*r = wirepb.EntryReply{Attr: &q.rep.attr, LocalOpens: uint32(q.guard.localOpens())}
 	q.putAttr(r.Attr, n)
 	switch n.Type() {
 	case attr.TypeFile:

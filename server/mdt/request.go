@@ -120,6 +120,8 @@ type replies struct {
 	permit   wirepb.PermitReply
 	ahead    wirepb.OpenAheadReply
 	data     wirepb.Data
+	// finalAttrs is the part of report that is not stored.
+	finalAttrs wirepb.ReportReply
 }
 
 // requestOf is the request of an Env, made at its first use.

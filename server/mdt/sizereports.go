@@ -192,7 +192,7 @@ func (s *sizeReports) read(reports []*wirepb.SizeReport, full bool) error {
 			continue
 		}
 		if err == nil && s.guard.policy.Confined() {
-			s.guard.confine(f.FID, r)
+			s.guard.confine(&f.Inode, r)
 		}
 		if err == nil && len(r.Data) > 0 {
 			err = s.takeData(f, r, full)

@@ -27,7 +27,7 @@ func servesAliases(op wire.Op) bool {
 	switch op {
 	case wire.OpOpen, wire.OpClose, wire.OpReportSizes:
 		return true
-	case wire.OpMirror, wire.OpTrash, wire.OpAnnounceTruncate:
+	case wire.OpMirror, wire.OpTrash, wire.OpAnnounceTruncate, wire.OpRegisterOpens:
 		return false
 	}
 	return !op.Modifies()

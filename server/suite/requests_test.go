@@ -150,7 +150,7 @@ func TestListingsLeaveNoInodesBehind(t *testing.T) {
 	})
 }
 
-// A client holds the locks of the files that it has written, and not their last attributes. One listing brings those of all its pages.
+// A client holds the locks of the files that it has renamed, and not their last attributes. One listing brings those of all its pages.
 func TestListingOfFilesJustWrittenCostsFewRequests(t *testing.T) {
 	small(t, func(t *testing.T, c *cluster) {
 		c.real(t)
@@ -158,7 +158,10 @@ func TestListingOfFilesJustWrittenCostsFewRequests(t *testing.T) {
 		must(t, os.Mkdir(dir, 0o755))
 		const files = 3000
 		for i := range files {
-			must(t, os.WriteFile(filepath.Join(dir, strconv.Itoa(i)), []byte("abc"), 0o644))
+			must(t, os.WriteFile(filepath.Join(dir, "new"+strconv.Itoa(i)), []byte("abc"), 0o644))
+		}
+		for i := range files {
+			must(t, os.Rename(filepath.Join(dir, "new"+strconv.Itoa(i)), filepath.Join(dir, strconv.Itoa(i))))
 		}
 		before := c.requests(t, "getattr")
 		out, err := exec.Command("ls", "-lU", dir).Output()

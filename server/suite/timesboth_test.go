@@ -48,6 +48,11 @@ func (m *mounts) reportsDone(t testing.TB) {
 
 // allClosed is for poll: it returns nil when the MDT has no opens but those that these nodes cache, and no file has a report on its way.
 func (c *cluster) allClosed(t testing.TB) error {
+	for _, name := range []string{"strake_mdc_unregistered_opens", "strake_mdc_queued_reports"} { // A close leads from the first to the second.
+		if n, known := c.gauge(t, name); n != 0 || !known {
+			return retry("%s is %v (known: %v)", name, n, known)
+		}
+	}
 	used, found := c.gauge(t, "strake_llite_inodes")
 	cached, _ := c.gauge(t, "strake_llite_cached_opens")
 	if open, _ := c.gauge(t, "strake_mdt_open_files"); open != cached || used != 0 || !found {
@@ -181,7 +186,6 @@ func TestAccessTimeOfEveryKindOfRead(t *testing.T) {
 			t.Errorf("%s: a read moves %s, want %s", name, got, c.moves)
 		}
 		if !cachedThere {
-			must(t, opensWith(unix.O_RDONLY)("", m.at[0])) // Its close is reported behind the access time.
 			m.reportsDone(t)
 		}
 		must(t, poll(10*time.Second, func() error {

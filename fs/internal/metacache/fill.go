@@ -140,6 +140,32 @@ func (n *inode) fillLocked(e *mdc.Entry, usable ldlm.Bits) {
 	}
 }
 
+// BeginReport comes before the request with the last report of a file's writer.
+func (c *Cache) BeginReport(f fid.FID) Request {
+	r := Request{at: c.changes.now()}
+	c.inodes.snapshot(f, &r)
+	return r
+}
+
+// KeepReported caches the attributes that such a report has left, and reports whether it can. If not, Changed must follow.
+func (c *Cache) KeepReported(r *Request, a *attr.Attr) bool {
+	n := r.inode
+	if r.held&attrBits != attrBits || c.deferred(a.FID) {
+		return false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	// Under the mutex: a change that is marked later also drops or replaces these attributes later.
+	if newest := c.changes.markSince(a.FID.Ino(), r.at); !newest || n.epoch != r.epoch {
+		return false
+	}
+	n.attr = *a
+	n.attr.Under = n.epoch
+	n.valid |= attrBits
+	n.inKernel &^= kernelAttrRecent
+	return true
+}
+
 // BeginEntries comes before a request that changes a directory's entries.
 func (c *Cache) BeginEntries(dir fid.FID) Request {
 	var r Request

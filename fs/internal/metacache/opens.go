@@ -108,7 +108,7 @@ type Opens struct {
 	changes *changes
 
 	most, count atomic.Int64
-	hits        *stats.Counter
+	hits, local *stats.Counter
 	// refused says that the MDT has not let the last open be cached.
 	refused atomic.Bool
 	// last is the newest opener. Most opens share it.
@@ -120,6 +120,7 @@ func (t *Opens) init(mdts *lmv.Table, inodes *inodeTable, changes *changes) {
 	t.inodes = inodes
 	t.changes = changes
 	t.hits = new(stats.Counter)
+	t.local = new(stats.Counter)
 	t.most.Store(opensMax)
 }
 
@@ -128,6 +129,7 @@ func (t *Opens) register(reg *stats.Registry, at string) {
 		&t.most, stats.Range{Max: 1 << 20})
 	reg.Func(at+"cached_opens", "Files that stay open at the MDT for later opens.", t.count.Load)
 	t.hits = reg.Counter(at+"cached_open_hits", "Opens that needed no request of their own.")
+	t.local = reg.Counter(at+"local_opens", "Opens that were made under a cached lock, without a handle at the MDT.")
 }
 
 // Opener describes an open of a file with these flags of open(2). It returns nil if such an open is not cached.

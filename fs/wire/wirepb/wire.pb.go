@@ -7684,8 +7684,10 @@ type EntryReply struct {
 	// other_writers is a wire.Writers: what the other clients may do to the file. Only a client with FeatureStepDown gets it.
 	OtherWriters uint32 `protobuf:"varint,28,opt,name=other_writers,json=otherWriters,proto3" json:"other_writers,omitempty"`
 	// writers are some of the other clients that have the file open for writing, and writer_count is the number of all. A GETATTR asks for them.
-	Writers       []*Writer `protobuf:"bytes,29,rep,name=writers,proto3" json:"writers,omitempty"`
-	WriterCount   uint32    `protobuf:"varint,30,opt,name=writer_count,json=writerCount,proto3" json:"writer_count,omitempty"`
+	Writers     []*Writer `protobuf:"bytes,29,rep,name=writers,proto3" json:"writers,omitempty"`
+	WriterCount uint32    `protobuf:"varint,30,opt,name=writer_count,json=writerCount,proto3" json:"writer_count,omitempty"`
+	// local_opens is a wire.LocalOpens. Only a client with FeatureLocalOpens gets it.
+	LocalOpens    uint32 `protobuf:"varint,7,opt,name=local_opens,json=localOpens,proto3" json:"local_opens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7842,6 +7844,13 @@ func (x *EntryReply) GetWriters() []*Writer {
 func (x *EntryReply) GetWriterCount() uint32 {
 	if x != nil {
 		return x.WriterCount
+	}
+	return 0
+}
+
+func (x *EntryReply) GetLocalOpens() uint32 {
+	if x != nil {
+		return x.LocalOpens
 	}
 	return 0
 }
@@ -8102,7 +8111,8 @@ func (x *OpenRequest) GetWant() *LockWant {
 }
 
 // OpenAheadRequest opens files for reading before an application asks for them. It waits for no lock, and leaves out the files that it cannot open
-// at once. The sender chooses the handles, so the request can be repeated and needs no slot.
+// at once. The sender chooses the handles, so the request can be repeated and needs no slot. As REGISTER_OPENS it takes directories too, brings neither
+// locks nor bytes, and fails instead of leaving a file out.
 type OpenAheadRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Caller *Caller                `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
@@ -10127,6 +10137,8 @@ type ReportReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// data is of the files of all reports that brought some, in their order.
 	Data []*Data `protobuf:"bytes,1,rep,name=data,proto3" json:"data,omitempty"`
+	// attrs are of the files whose last writer has reported, in their order. Only a client with FeatureLocalOpens gets them, and none for a resend.
+	Attrs []*Attr `protobuf:"bytes,2,rep,name=attrs,proto3" json:"attrs,omitempty"`
 	// recovery is what a replay of this request needs to know of its first run; the server's own format.
 	Recovery      []byte `protobuf:"bytes,15,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -10166,6 +10178,13 @@ func (*ReportReply) Descriptor() ([]byte, []int) {
 func (x *ReportReply) GetData() []*Data {
 	if x != nil {
 		return x.Data
+	}
+	return nil
+}
+
+func (x *ReportReply) GetAttrs() []*Attr {
+	if x != nil {
+		return x.Attrs
 	}
 	return nil
 }
@@ -16850,7 +16869,7 @@ const file_wire_proto_rawDesc = "" +
 	"\apresent\x18\x02 \x01(\fR\apresent\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06gather\x18\x04 \x01(\x04R\x06gather\x12\x14\n" +
-	"\x05mtime\x18\x05 \x01(\x03R\x05mtime\"\xd7\x04\n" +
+	"\x05mtime\x18\x05 \x01(\x03R\x05mtime\"\xf8\x04\n" +
 	"\n" +
 	"EntryReply\x12%\n" +
 	"\x04attr\x18\x01 \x01(\v2\x11.strake.wire.AttrR\x04attr\x12\x16\n" +
@@ -16871,7 +16890,9 @@ const file_wire_proto_rawDesc = "" +
 	"single_use\x18\x1b \x01(\bR\tsingleUse\x12#\n" +
 	"\rother_writers\x18\x1c \x01(\rR\fotherWriters\x12-\n" +
 	"\awriters\x18\x1d \x03(\v2\x13.strake.wire.WriterR\awriters\x12!\n" +
-	"\fwriter_count\x18\x1e \x01(\rR\vwriterCount\"6\n" +
+	"\fwriter_count\x18\x1e \x01(\rR\vwriterCount\x12\x1f\n" +
+	"\vlocal_opens\x18\a \x01(\rR\n" +
+	"localOpens\"6\n" +
 	"\x06Writer\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\fR\x06client\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\"\xea\x01\n" +
@@ -17079,9 +17100,10 @@ const file_wire_proto_rawDesc = "" +
 	"\x06report\x18\x04 \x01(\v2\x17.strake.wire.SizeReportR\x06report\x12\x18\n" +
 	"\acancels\x18( \x03(\x06R\acancels\"G\n" +
 	"\x12ReportSizesRequest\x121\n" +
-	"\areports\x18\x01 \x03(\v2\x17.strake.wire.SizeReportR\areports\"P\n" +
+	"\areports\x18\x01 \x03(\v2\x17.strake.wire.SizeReportR\areports\"y\n" +
 	"\vReportReply\x12%\n" +
-	"\x04data\x18\x01 \x03(\v2\x11.strake.wire.DataR\x04data\x12\x1a\n" +
+	"\x04data\x18\x01 \x03(\v2\x11.strake.wire.DataR\x04data\x12'\n" +
+	"\x05attrs\x18\x02 \x03(\v2\x11.strake.wire.AttrR\x05attrs\x12\x1a\n" +
 	"\brecovery\x18\x0f \x01(\fR\brecovery\":\n" +
 	"\rReopenRequest\x12)\n" +
 	"\x05opens\x18\x01 \x03(\v2\x13.strake.wire.ReopenR\x05opens\"\xcf\x01\n" +
@@ -17964,66 +17986,67 @@ var file_wire_proto_depIdxs = []int32{
 	109, // 92: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
 	109, // 93: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
 	85,  // 94: strake.wire.ReportReply.data:type_name -> strake.wire.Data
-	114, // 95: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
-	8,   // 96: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
-	8,   // 97: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
-	8,   // 98: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
-	36,  // 99: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
-	8,   // 100: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
-	36,  // 101: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
-	8,   // 102: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
-	36,  // 103: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
-	8,   // 104: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
-	36,  // 105: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	182, // 106: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	131, // 107: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
-	8,   // 108: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
-	1,   // 109: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
-	136, // 110: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
-	137, // 111: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	137, // 112: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	137, // 113: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	137, // 114: strake.wire.ReserveRequest.object:type_name -> strake.wire.Object
-	137, // 115: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	137, // 116: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	137, // 117: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	137, // 118: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	137, // 119: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	137, // 120: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	153, // 121: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
-	137, // 122: strake.wire.ListedObject.object:type_name -> strake.wire.Object
-	154, // 123: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
-	183, // 124: strake.wire.Placement.parity:type_name -> strake.wire.Placement.Parity
-	2,   // 125: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
-	137, // 126: strake.wire.HealRequest.object:type_name -> strake.wire.Object
-	154, // 127: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
-	164, // 128: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
-	158, // 129: strake.wire.HealRequest.history:type_name -> strake.wire.HistoryRequest
-	157, // 130: strake.wire.HealRequest.terms:type_name -> strake.wire.Term
-	137, // 131: strake.wire.HealRequest.dismissed:type_name -> strake.wire.Object
-	164, // 132: strake.wire.Term.source:type_name -> strake.wire.FetchSource
-	3,   // 133: strake.wire.HistoryRequest.verb:type_name -> strake.wire.HistoryRequest.Verb
-	159, // 134: strake.wire.HistoryRequest.versions:type_name -> strake.wire.ObjectVersion
-	4,   // 135: strake.wire.SnapshotRequest.verb:type_name -> strake.wire.SnapshotRequest.Verb
-	184, // 136: strake.wire.SnapshotRequest.cuts:type_name -> strake.wire.SnapshotRequest.Cut
-	8,   // 137: strake.wire.SnapshotDiffRequest.caller:type_name -> strake.wire.Caller
-	137, // 138: strake.wire.FetchSource.object:type_name -> strake.wire.Object
-	166, // 139: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	137, // 140: strake.wire.HealReply.offer:type_name -> strake.wire.Object
-	159, // 141: strake.wire.HealReply.versions:type_name -> strake.wire.ObjectVersion
-	137, // 142: strake.wire.HealReply.damaged_history:type_name -> strake.wire.Object
-	8,   // 143: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	171, // 144: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	8,   // 145: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	174, // 146: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	9,   // 147: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	5,   // 148: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
-	137, // 149: strake.wire.SnapshotRequest.Cut.owners:type_name -> strake.wire.Object
-	150, // [150:150] is the sub-list for method output_type
-	150, // [150:150] is the sub-list for method input_type
-	150, // [150:150] is the sub-list for extension type_name
-	150, // [150:150] is the sub-list for extension extendee
-	0,   // [0:150] is the sub-list for field type_name
+	9,   // 95: strake.wire.ReportReply.attrs:type_name -> strake.wire.Attr
+	114, // 96: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
+	8,   // 97: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
+	8,   // 98: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
+	8,   // 99: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
+	36,  // 100: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
+	8,   // 101: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
+	36,  // 102: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
+	8,   // 103: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
+	36,  // 104: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
+	8,   // 105: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
+	36,  // 106: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
+	182, // 107: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	131, // 108: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
+	8,   // 109: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
+	1,   // 110: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
+	136, // 111: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
+	137, // 112: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	137, // 113: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	137, // 114: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	137, // 115: strake.wire.ReserveRequest.object:type_name -> strake.wire.Object
+	137, // 116: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	137, // 117: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	137, // 118: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	137, // 119: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	137, // 120: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	137, // 121: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	153, // 122: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
+	137, // 123: strake.wire.ListedObject.object:type_name -> strake.wire.Object
+	154, // 124: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
+	183, // 125: strake.wire.Placement.parity:type_name -> strake.wire.Placement.Parity
+	2,   // 126: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
+	137, // 127: strake.wire.HealRequest.object:type_name -> strake.wire.Object
+	154, // 128: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
+	164, // 129: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
+	158, // 130: strake.wire.HealRequest.history:type_name -> strake.wire.HistoryRequest
+	157, // 131: strake.wire.HealRequest.terms:type_name -> strake.wire.Term
+	137, // 132: strake.wire.HealRequest.dismissed:type_name -> strake.wire.Object
+	164, // 133: strake.wire.Term.source:type_name -> strake.wire.FetchSource
+	3,   // 134: strake.wire.HistoryRequest.verb:type_name -> strake.wire.HistoryRequest.Verb
+	159, // 135: strake.wire.HistoryRequest.versions:type_name -> strake.wire.ObjectVersion
+	4,   // 136: strake.wire.SnapshotRequest.verb:type_name -> strake.wire.SnapshotRequest.Verb
+	184, // 137: strake.wire.SnapshotRequest.cuts:type_name -> strake.wire.SnapshotRequest.Cut
+	8,   // 138: strake.wire.SnapshotDiffRequest.caller:type_name -> strake.wire.Caller
+	137, // 139: strake.wire.FetchSource.object:type_name -> strake.wire.Object
+	166, // 140: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	137, // 141: strake.wire.HealReply.offer:type_name -> strake.wire.Object
+	159, // 142: strake.wire.HealReply.versions:type_name -> strake.wire.ObjectVersion
+	137, // 143: strake.wire.HealReply.damaged_history:type_name -> strake.wire.Object
+	8,   // 144: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	171, // 145: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	8,   // 146: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	174, // 147: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	9,   // 148: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	5,   // 149: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
+	137, // 150: strake.wire.SnapshotRequest.Cut.owners:type_name -> strake.wire.Object
+	151, // [151:151] is the sub-list for method output_type
+	151, // [151:151] is the sub-list for method input_type
+	151, // [151:151] is the sub-list for extension type_name
+	151, // [151:151] is the sub-list for extension extendee
+	0,   // [0:151] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }

@@ -6479,6 +6479,11 @@ func (m *EntryReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x7a
 	}
+	if m.LocalOpens != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LocalOpens))
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.Parent != nil {
 		size, err := m.Parent.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -8649,6 +8654,18 @@ func (m *ReportReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Recovery)))
 		i--
 		dAtA[i] = 0x7a
+	}
+	if len(m.Attrs) > 0 {
+		for iNdEx := len(m.Attrs) - 1; iNdEx >= 0; iNdEx-- {
+			size, err := m.Attrs[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i--
+			dAtA[i] = 0x12
+		}
 	}
 	if len(m.Data) > 0 {
 		for iNdEx := len(m.Data) - 1; iNdEx >= 0; iNdEx-- {
@@ -16754,10 +16771,15 @@ func (m *ReportReply) ResetVT() {
 			mm.ResetVT()
 		}
 		f0 := m.Data[:0]
-		f1 := m.Recovery[:0]
+		for _, mm := range m.Attrs {
+			mm.ResetVT()
+		}
+		f1 := m.Attrs[:0]
+		f2 := m.Recovery[:0]
 		m.Reset()
 		m.Data = f0
-		m.Recovery = f1
+		m.Attrs = f1
+		m.Recovery = f2
 	}
 }
 func (m *ReportReply) ReturnToVTPool() {
@@ -21101,6 +21123,9 @@ func (m *EntryReply) SizeVT() (n int) {
 		l = m.Parent.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.LocalOpens != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.LocalOpens))
+	}
 	l = len(m.Recovery)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
@@ -21968,6 +21993,12 @@ func (m *ReportReply) SizeVT() (n int) {
 	_ = l
 	if len(m.Data) > 0 {
 		for _, e := range m.Data {
+			l = e.SizeVT()
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
+	if len(m.Attrs) > 0 {
+		for _, e := range m.Attrs {
 			l = e.SizeVT()
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
@@ -40609,6 +40640,25 @@ func (m *EntryReply) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LocalOpens", wireType)
+			}
+			m.LocalOpens = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LocalOpens |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 15:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Recovery", wireType)
@@ -46458,6 +46508,47 @@ func (m *ReportReply) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			if err := m.Data[len(m.Data)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 2:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Attrs", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if len(m.Attrs) == cap(m.Attrs) {
+				m.Attrs = append(m.Attrs, &Attr{})
+			} else {
+				m.Attrs = m.Attrs[:len(m.Attrs)+1]
+				if m.Attrs[len(m.Attrs)-1] == nil {
+					m.Attrs[len(m.Attrs)-1] = &Attr{}
+				}
+			}
+			if err := m.Attrs[len(m.Attrs)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
 			iNdEx = postIndex

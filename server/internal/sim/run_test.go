@@ -78,6 +78,7 @@ func operations() []operation {
 		{name: "idle writer", weight: 4, share: 70, ambushed: true, plan: (*run).idleWriter},
 		{name: "shared log", weight: 4, share: 60, ambushed: true, plan: (*run).sharedLog},
 		{name: "probe", weight: 4, share: 60, ambushed: true, plan: (*run).probe},
+		{name: "remove open", weight: 3, share: 60, plan: (*run).removeOpen},
 	}
 }
 

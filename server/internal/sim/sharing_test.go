@@ -196,3 +196,33 @@ func (r *run) writeAfterEviction() {
 	writing.kill(killed)
 	r.connect(writing)
 }
+
+// removeOpen removes a file that a mount has opened under its locks, without a request.
+func (r *run) removeOpen() func() {
+	s := striping{onMDT: true, stripes: 1, copies: 1 + r.shape.LeastSurvives}
+	i := &model.Inode{Mode: 0o644, Owner: oneOf(r, users()...), Survives: s.survives()}
+	if !r.usable(i) || r.model.Has(model.Full|model.MDTFull) || r.model.Limited(i.Owner) {
+		return nil
+	}
+	return func() {
+		at, reading, removing := r.newPath("o"), r.anyMount(), r.anyMount()
+		r.createFile(reading, at, i, s, nil) // A session keeps no pages, so only an empty file is cached whole.
+		if r.model.Live[at] == nil {
+			return
+		}
+		time.Sleep(time.Second) // The MDT gets the close.
+		defer r.bounded("removing an open file")()
+		r.note("%v: opens %s, and %v removes it", reading, at, removing)
+		f, err := reading.open(background, i.Owner, at, syscall.O_RDONLY)
+		r.succeed("open", err)
+		if r.chance(50) { // Only now, since the create would use the fault up.
+			r.ambush = r.planAmbush()
+			r.springAmbush()
+			time.Sleep(r.upTo(40 * r.shape.Latency))
+		}
+		r.succeed("unlink", removing.remove(i.Owner, at, false))
+		r.model.Unlink(at)
+		r.checkOpenFile(reading, at, i, f, false)
+		r.succeed("close", f.close())
+	}
+}

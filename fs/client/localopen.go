@@ -1,0 +1,49 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/strakefs/strake/fs/dom"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/metacache"
+	"github.com/strakefs/strake/fs/mdc"
+)
+
+// This file opens directories and small files for reading without a request (docs/design.md, "Local opens").
+
+// pagesInDoubt is for how long opens do not count on the kernel's pages, after it has proved to have dropped those of one file. An open that
+// asks the MDT gets the bytes in one request, often with those of the next files; a local one then takes two.
+const pagesInDoubt = 10 * time.Second
+
+// mayOpenLocally is false if the mount may have been evicted, or if write-back holds the inode: deferred changes register no open.
+func (c *Client) mayOpenLocally(f fid.FID) bool { return c.leased() && !c.deferrer().Holds(f) }
+
+// leased reports whether the MDT is certain not to have evicted the mount.
+func (c *Client) leased() bool { return c.opts.Leased == nil || c.opts.Leased() }
+
+// openFileLocally fills e as the MDT would, and reports whether it can. It leaves to the MDT a file whose bytes are not cached, since the reply
+// brings them, and a file with objects, whose capabilities come with the reply.
+func (c *Client) openFileLocally(ctx context.Context, by *metacache.Opener, f fid.FID, e *mdc.Entry, head *dom.Object) bool {
+	if !c.mayOpenLocally(f) || !head.Covered() {
+		return false
+	}
+	_, hasBytes := c.heads.Cached(f)
+	return c.meta.Opens.OpenFileLocally(ctx, by, f, e, func(encoded []byte, hasPages bool) bool {
+		if !hasBytes && (!hasPages || c.mdts.Of(f).MDC.LocalOpenMissedWithin(pagesInDoubt)) {
+			return false
+		}
+		l, err := c.decode(encoded)
+		return err == nil && !l.HasObjects()
+	})
+}
+
+// barLocalOpens is mdc.MDC.BeginChange for an inode, or with a name for an entry of a directory.
+func (c *Client) barLocalOpens(ctx context.Context, f fid.FID, name string) error {
+	return c.mdts.Of(f).MDC.BeginChange(ctx, mdc.Subject{FID: f, Name: name})
+}
+
+// allowLocalOpens follows barLocalOpens, unless that has failed.
+func (c *Client) allowLocalOpens(f fid.FID, name string) {
+	c.mdts.Of(f).MDC.EndChange(mdc.Subject{FID: f, Name: name})
+}
