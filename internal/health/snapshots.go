@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -10,16 +11,14 @@ import (
 	"github.com/strakefs/strake/internal/snapshots"
 )
 
-// noticeablePercent is the share of the tightest target's size from which destroying snapshots is worth suggesting.
-const noticeablePercent = 1
-
 // Snapshots is the part of a snapshots.Status that the rules need. It travels in every report, so it has no list.
 type Snapshots struct {
 	// Oldest is empty without snapshots. Bytes is the space that all of them hold.
-	Oldest   string              `json:"oldest,omitempty"`
-	Bytes    int64               `json:"bytes,omitempty"`
-	Overdue  []snapshots.Overdue `json:"overdue,omitempty"`
-	Tightest *snapshots.Space    `json:"tightest,omitempty"`
+	Oldest  string              `json:"oldest,omitempty"`
+	Bytes   int64               `json:"bytes,omitempty"`
+	Overdue []snapshots.Overdue `json:"overdue,omitempty"`
+	// Tightest is snapshots.Status.Crowded, if there is one.
+	Tightest *snapshots.Space `json:"tightest,omitempty"`
 	// Unaware has the first few of the UnawareCount OSTs that are too old.
 	Unaware      []string `json:"unaware,omitempty"`
 	UnawareCount int      `json:"unawareCount,omitempty"`
@@ -33,7 +32,7 @@ func SnapshotsOf(st *snapshots.Status) *Snapshots {
 		return nil
 	}
 	s := &Snapshots{
-		Bytes: st.Bytes, Overdue: st.Overdue, Tightest: st.Tightest, Damaged: st.Damaged,
+		Bytes: st.Bytes, Overdue: st.Overdue, Tightest: cmp.Or(st.Crowded, st.Tightest), Damaged: st.Damaged,
 		Unaware: st.Unaware[:min(len(st.Unaware), named)], UnawareCount: len(st.Unaware),
 	}
 	if len(st.Snapshots) > 0 {
@@ -76,7 +75,7 @@ func (s *Snapshots) findings(now time.Time) (found []admin.Finding) {
 
 // crowdOut reports whether space is short, and snapshots hold enough to matter.
 func (s *Snapshots) crowdOut() bool {
-	return s.Oldest != "" && s.Tightest.Below(snapshots.WarnFreePercent) && s.retained() >= s.Tightest.Total/100*noticeablePercent
+	return s.Oldest != "" && s.Tightest.Below(snapshots.WarnFreePercent) && s.retained() >= s.Tightest.Total/100*snapshots.NoticeablePercent
 }
 
 // retained is what snapshots hold on the tightest target. Until that is known, it may be all that they hold.

@@ -16,6 +16,13 @@ func TestSnapshotFindings(t *testing.T) {
 	free := func(percent int64) *snapshots.Space {
 		return &snapshots.Space{Target: "OST1", Total: 100 * gib, Free: percent * gib}
 	}
+	besideFullMDT := func(ost *snapshots.Space) snapshots.Status {
+		st := snapshots.Status{Snapshots: two, Bytes: 50 * gib}
+		ost.Retained = new(st.Bytes)
+		st.AddTarget(&snapshots.Space{Target: "MDT", Total: 100 * gib, Free: gib, Retained: new(int64(0))})
+		st.AddTarget(ost)
+		return st
+	}
 	late := []snapshots.Overdue{
 		{Class: "hourly", Since: now.Add(-time.Minute), Why: "later"},
 		{Class: "daily", Since: now.Add(-10 * time.Minute), Why: "OST2 is down"},
@@ -29,12 +36,8 @@ func TestSnapshotFindings(t *testing.T) {
 		{name: "full without snapshots", status: snapshots.Status{Tightest: free(1), Freeing: 50 * gib}},
 		{name: "enough room", status: snapshots.Status{Snapshots: two, Bytes: 50 * gib, Tightest: free(16)}},
 		{name: "snapshots hold little", status: snapshots.Status{Snapshots: two, Bytes: gib / 2, Tightest: free(1)}},
-		{
-			name: "snapshots lie on other disks",
-			status: snapshots.Status{
-				Snapshots: two, Bytes: 50 * gib, Tightest: &snapshots.Space{Total: 100 * gib, Free: gib, Retained: new(int64(gib / 2))},
-			},
-		},
+		{name: "snapshots lie on a disk with room", status: besideFullMDT(free(16))},
+		{name: "snapshots lie on the second tightest disk", status: besideFullMDT(free(12)), want: `snapshot-space: .* only 12 % of OST1 is free.*\n`},
 		{name: "space is unknown", status: snapshots.Status{Snapshots: two, Bytes: gib}},
 		{
 			name: "shrinking space", status: snapshots.Status{Snapshots: two, Bytes: 2 * gib, Tightest: free(10)},

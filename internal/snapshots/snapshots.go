@@ -82,6 +82,8 @@ type Status struct {
 	Overdue []Overdue `json:"overdue,omitempty"`
 	// Tightest is the target with the lowest share of free space.
 	Tightest *Space `json:"tightest,omitempty"`
+	// Crowded is the tightest of the targets of which snapshots are known to hold NoticeablePercent. It is nil if there is none.
+	Crowded *Space `json:"crowded,omitempty"`
 	// Unaware names the OSTs that are up, and too old to keep history.
 	Unaware []string `json:"unaware,omitempty"`
 	// Damaged says that the MDT cannot read all of its list of snapshots.
@@ -100,7 +102,7 @@ type Space struct {
 	Target string `json:"target"`
 	Total  int64  `json:"total_bytes"`
 	Free   int64  `json:"free_bytes"`
-	// Retained is about how much of the target's disk only snapshots hold. It is nil while a quarter of the disk is free.
+	// Retained is about how much of the target's disk only snapshots hold. It is nil while a quarter of every target is free.
 	Retained *int64 `json:"retained_bytes,omitempty"`
 }
 
@@ -109,6 +111,20 @@ const (
 	WarnFreePercent  = 15
 	PauseFreePercent = 5
 )
+
+// NoticeablePercent is the share of a target's size from which destroying snapshots is worth suggesting.
+const NoticeablePercent = 1
+
+// AddTarget makes a target Tightest and Crowded, if it is.
+func (st *Status) AddTarget(s *Space) {
+	isTighter := func(than *Space) bool { return than == nil || s.FreeShare() < than.FreeShare() }
+	if isTighter(st.Tightest) {
+		st.Tightest = s
+	}
+	if s.Retained != nil && *s.Retained >= s.Total/100*NoticeablePercent && isTighter(st.Crowded) {
+		st.Crowded = s
+	}
+}
 
 // FreeShare is the part of the target that is free, from 0 to 1.
 func (s *Space) FreeShare() float64 { return float64(s.Free) / float64(max(s.Total, 1)) }

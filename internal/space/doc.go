@@ -6,7 +6,7 @@
 //   - reserved: it is free, and kept for what frees space, or by the host's file system.
 //   - purgeable: a file in the trash has it, and purging that file would free it. The file is not open, and no snapshot has it.
 //   - used: all others. That includes what only snapshots hold, since only an administrator or the schedule destroys those.
-//     snapshots.Space has their share.
+//     snapshots.Space.Retained says how much that is.
 //
 // Obtainable bytes are the available and the purgeable ones.
 //

@@ -247,8 +247,8 @@ func (m *Manager) commit(edit func(*store.Tx)) error {
 	return m.o.Device.WaitCommitted(m.life, n)
 }
 
-func spaceOf(target string, a space.Account) *snapshots.Space {
-	return &snapshots.Space{Target: target, Total: int64(a.Total), Free: int64(a.Obtainable())}
+func spaceOf(target string, a space.Account, held *retained) *snapshots.Space {
+	return &snapshots.Space{Target: target, Total: int64(a.Total), Free: int64(a.Obtainable()), Retained: held.on(target)}
 }
 
 // Status describes the snapshots, with the space that the OSTs have told last.
@@ -273,8 +273,9 @@ func (m *Manager) Status() (snapshots.Status, error) {
 	}
 	account := disk.Account()
 	account.Purgeable = m.o.Purgeable()
-	st.Tightest = spaceOf(m.o.Name, account)
-	for _, usage := range append(m.osts.describe(&st), own) {
+	held := m.retained.Load()
+	st.AddTarget(spaceOf(m.o.Name, account, held))
+	for _, usage := range append(m.osts.describe(&st, held), own) {
 		for epoch, bytes := range usage {
 			// The images of an epoch are those of the newest snapshot up to it.
 			if k := min(len(list.Epochs.Within(0, epoch)), len(st.Snapshots)); k > 0 {
@@ -285,7 +286,6 @@ func (m *Manager) Status() (snapshots.Status, error) {
 			}
 		}
 	}
-	st.Tightest.Retained = m.retained.Load().on(st.Tightest.Target)
 	if len(list.All) == 0 {
 		st.Unaware = nil
 	}

@@ -322,7 +322,7 @@ func (s *osts) refresh(ctx context.Context) {
 }
 
 // describe adds the OSTs that are too old or short of space to a status, and returns the usage of all.
-func (s *osts) describe(to *snapshots.Status) (all []history.Usage) {
+func (s *osts) describe(to *snapshots.Status, held *retained) (all []history.Usage) {
 	for _, o := range s.o.OSTs.OSTs() {
 		st := o.Status()
 		if st.Up && !o.KeepsHistory() {
@@ -333,9 +333,9 @@ func (s *osts) describe(to *snapshots.Status) (all []history.Usage) {
 			all = append(all, state.usage) // It is replaced, never changed.
 		}
 		s.mu.Unlock()
-		space := spaceOf(st.Name, o.Account())
-		if st.Up && st.Active && space.Total > 0 && space.FreeShare() < to.Tightest.FreeShare() {
-			to.Tightest = space
+		space := spaceOf(st.Name, o.Account(), held)
+		if st.Up && st.Active && space.Total > 0 {
+			to.AddTarget(space)
 		}
 	}
 	return all
