@@ -186,7 +186,8 @@ func (t *openTable) ask(ctx context.Context, f fid.FID, asked activeWriter) (agr
 	return agreed
 }
 
-// writersAreLeaving asks all writers of a file whether they have closed it, so that only their reports are to come. It changes nothing here.
+// writersAreLeaving asks all writers of a file whether they have closed it, so that only their reports are to come. A writer that has not may
+// step down, and then sends a RESUME that is not needed, since it stays active here.
 func (t *openTable) writersAreLeaving(ctx context.Context, f fid.FID) bool {
 	var writers []writer
 	t.peek(f, func(v *openFile) { writers = slices.Clone(v.writers) })

@@ -21,7 +21,7 @@ const (
 	// it has already. The time doubles with each of holdTries.
 	firstPatience = 250 * time.Millisecond
 	holdTries     = 5
-	// recallTime is how long it then waits for the busy copy alone, for each try that is left. All together outlast the default lock_timeout.
+	// recallTime is how long it then waits for the busy copy alone, for each try that is left. holdTries of them outlast the default lock_timeout.
 	recallTime = 5 * time.Second
 )
 

@@ -277,9 +277,9 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 	})
 }
 
-// hasUnknownSnapshot is for a file that takes parity back, and whose snapshots then show the coded bytes. One that was destroyed after the
-// backup may have had other bytes. An OST that has dropped it causes an error, until the MDT has dropped it too. The result is true if no
-// object of a component has a snapshot's version, as on OSTs that have joined after its end.
+// hasUnknownSnapshot reports whether a component that takes parity back is in a snapshot for which none of its objects has a version. So it is on
+// OSTs that have joined after the end of the backup's last snapshot. Snapshots show the present bytes of a coded component, and a snapshot that was
+// destroyed after the backup may have had others. An OST that knows a snapshot to be destroyed causes an error, until the MDT has marked that as gone.
 func (h *Healer) hasUnknownSnapshot(r reattachment, l *layout.Layout, taken []orphan) (bool, error) {
 	for i := range l.Components {
 		if !slices.ContainsFunc(taken, func(o orphan) bool { return o.isParityOf(l, i) }) {
@@ -302,7 +302,13 @@ func (h *Healer) hasUnknownSnapshot(r reattachment, l *layout.Layout, taken []or
 			return false, fmt.Errorf("its parity waits until the OSTs have the list of snapshots: %w", err)
 		}
 		for version := range epochs {
-			if best := p.byRank(version)[0]; !p.versions[best][version].Sound {
+			someVoid, someProof := false, false
+			for member, o := range objects {
+				sound := p.versions[member][version].Sound
+				someVoid = someVoid || !sound
+				someProof = someProof || (sound && r.states[o.Stripe].size > 0) // An object that was never written is sound in any snapshot.
+			}
+			if someVoid && !someProof {
 				return true, nil
 			}
 		}

@@ -42,9 +42,9 @@ func (o orphan) overtaken(file *heal.File) bool {
 	return file.Mtime.Go().UnixNano() != p.Mtime && file.Mtime != o.mtime && file.Ctime.Go().UnixNano() > p.Ctime
 }
 
-// hasHistoryOf reports whether the orphan has the history that the file's snapshots read. A rebuild or a move passes that on, and a
-// migration does not. An equal ctime rules a migration out too: 0.3.0 states no data ID, and an
-// earlier reattachment may have changed the file's.
+// hasHistoryOf reports whether the orphan has the history that the file's snapshots read. A rebuild or a move passes that on, and
+// states the file's data ID. A migration does neither. An equal ctime rules a migration out too. That serves objects of 0.3.0, which state no
+// data ID, and files whose data ID an earlier reattachment has changed.
 func (o orphan) hasHistoryOf(file *heal.File) bool {
 	if id, err := fid.FromKey(o.placement.DataId); err == nil && id == file.DataID {
 		return true

@@ -72,6 +72,7 @@ func scenarios() map[string]scenario {
 		"dead writer holds up only its own files":        {hosts: 3, run: (*run).snapshotBesideDeadWriter},
 		"new OST serves no snapshot that is gone":        {hosts: 3, run: (*run).restoreBesideNewOSTs},
 		"space of snapshots is known for each target":    {hosts: 3, run: (*run).fillBesideSnapshots},
+		"new OST serves the snapshot that is left":       {hosts: 3, run: (*run).restoreOlderSnapshotOnNewOSTs},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
@@ -471,47 +472,6 @@ func (r *run) restoreAfterChangeAndDrain() {
 	r.restoreWithout(nil, nil)
 	for _, i := range r.model.Snapshots[0].Tree {
 		i.Trust = model.Sound // The model does not know that a change has left the objects in place.
-	}
-}
-
-// restoreBesideNewOSTs restores an MDT whose OSTs have all been replaced after a snapshot's end, so that none can tell that it is gone.
-func (r *run) restoreBesideNewOSTs() {
-	paths := append(r.putFiles(4, twoPlusOne()), r.putFiles(2, striping{stripes: 1, copies: 2})...)
-	r.codeFiles(paths[:2])
-	gone := r.takeSnapshot()
-	r.backUp()()
-	r.dropSnapshot(gone)
-	time.Sleep(quietTime)
-	for _, at := range paths {
-		r.overwrite(at)
-	}
-	time.Sleep(quietTime)
-	r.codeFiles(paths)
-	var replaced []string
-	for _, h := range r.hosts {
-		old := *h
-		h.oss = newOSS(h)
-		r.startNewOST(h)
-		r.awaitTargets()
-		r.emptyOST(&old)
-		r.succeed("del_ost", r.deleteOST(old.ost))
-		r.stop(inOrder, old.oss)
-		replaced = append(replaced, old.ost)
-	}
-
-	r.restoreWithout(nil, nil)
-	r.awaitMDT()
-	for _, ost := range replaced {
-		r.succeed("deactivate", r.mds().deactivate(ost))
-	}
-	time.Sleep(time.Minute)
-	r.readSnapshotsEarly()
-	r.reportLossesOnce()
-	r.dropSnapshot(gone)
-	r.unlinkFiles(paths)
-	r.resolveOrphans()
-	for _, ost := range replaced {
-		r.succeed("del_ost", r.deleteOST(ost))
 	}
 }
 

@@ -27,7 +27,7 @@ const (
 	Missed
 	// lost: an Order has a Confirmed cut that the OST does not remember, or a Missed one below an epoch that it knows.
 	lost
-	// Earlier: the snapshot is older than the OST, and has nothing on it. The OST stores that as Confirmed.
+	// Earlier: the snapshot is older than the OST. The OST stores that as Confirmed.
 	Earlier
 )
 
@@ -106,10 +106,11 @@ func (st *state) clone() *state {
 	}
 }
 
-// hasDropped reports whether the OST has been told that the snapshot of an epoch is destroyed. The order that has brought its highest
-// epoch has listed every earlier snapshot that existed, so the OST lacks one only for that reason, or through damage.
-func (st *state) hasDropped(epoch fid.Epoch) bool {
-	return epoch <= st.highest && !st.epochs.Has(epoch) && !st.mayLackCuts && len(st.losses) == 0
+// hasDropped reports whether the OST has been told that a snapshot is destroyed. The order that has brought its highest epoch has listed
+// every snapshot that existed, of lower epochs and from before the OST joined. So the OST lacks one of those only for that reason, or through damage.
+func (st *state) hasDropped(c Cut) bool {
+	wouldKnow := c.Epoch <= st.highest || (c.Part == Earlier && st.highest > 0)
+	return wouldKnow && !st.epochs.Has(c.Epoch) && !st.mayLackCuts && len(st.losses) == 0
 }
 
 func (st *state) add(c Cut) {
@@ -165,7 +166,7 @@ type Order struct {
 func (s *Store) Destroyed(o Order) (epochs []fid.Epoch) {
 	st := s.state.Load()
 	for _, c := range o.Cuts {
-		if c.Epoch <= o.Restored && st.hasDropped(c.Epoch) {
+		if c.Epoch <= o.Restored && st.hasDropped(c) {
 			epochs = append(epochs, c.Epoch)
 		}
 	}
@@ -258,7 +259,7 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 		s.book.PutHighest(tx, next.highest)
 	}
 	for _, c := range o.Cuts {
-		if next.epochs.Has(c.Epoch) || c.Epoch <= o.Restored && was.hasDropped(c.Epoch) {
+		if next.epochs.Has(c.Epoch) || c.Epoch <= o.Restored && was.hasDropped(c) {
 			continue
 		}
 		switch {
@@ -267,7 +268,8 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 			s.o.Log.Warn("this OST does not have the history of a snapshot: files with other copies are repaired, "+
 				"and the others give EIO in that snapshot", "target", s.o.Name, "epoch", c.Epoch)
 		case c.Part == Earlier && c.Epoch <= o.Restored:
-			// The snapshot may have been destroyed before the OST joined. The objects that have come here since then lack its history.
+			// The snapshot may have been destroyed before the OST joined, and then the objects here lack its history. The transno 0
+			// makes all that were written void in it.
 			c.Part, c.Transno = Confirmed, 0
 		case c.Part == Earlier:
 			c.Part, c.Transno = Confirmed, s.ofd.Transnos.Newest()
