@@ -5,17 +5,22 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
+// pageOf fills a page with a text. Of a file that was just written, the kernel keeps only whole pages.
+func pageOf(text string) string { return text + strings.Repeat(" ", os.Getpagesize()-len(text)) }
+
 // openLocally returns a descriptor of the second mount that the MDT does not know. The report of a new file's close comes first.
 func (m *mounts) openLocally(t *testing.T, name string) *os.File {
 	t.Helper()
 	path := filepath.Join(m.at[1], name)
-	must(t, os.WriteFile(path, []byte(name), 0o644))
+	must(t, os.Mkdir(filepath.Dir(path), 0o755)) // In a directory whose new files others remove, a mount keeps no locks.
+	must(t, os.WriteFile(path, []byte(pageOf(name)), 0o644))
 	m.reportsDone(t)
 	before := m.param(t, "client1", "llite.*.local_opens")
 	f, err := os.Open(path)
@@ -43,12 +48,12 @@ func TestLocalOpensOfASquashedMount(t *testing.T) {
 		is(t, "the open of root's directory", err, unix.EACCES)
 		return nil
 	}))
-	f := m.openLocally(t, "read")
-	before := timesOf(t, filepath.Join(m.mnt, "read"))
+	f := m.openLocally(t, "read/f")
+	before := timesOf(t, filepath.Join(m.mnt, "read/f"))
 	_, err := io.ReadAll(f)
 	must(t, errors.Join(err, f.Close()))
 	m.reportsDone(t)
-	if got := timesOf(t, filepath.Join(m.mnt, "read")).moved(before); got != "a--" {
+	if got := timesOf(t, filepath.Join(m.mnt, "read/f")).moved(before); got != "a--" {
 		t.Errorf("for the other mount a read has moved %s, want the access time", got)
 	}
 	for _, step := range []struct {
@@ -64,14 +69,14 @@ func TestLocalOpensOfASquashedMount(t *testing.T) {
 		{"restart of the client", func(string) { run(t, "", m.toolBinary(t), "client", "restart", m.at[1]) }},
 		{"migration by this mount", func(path string) { m.lfs(t, "migrate", "-c", "2", path) }},
 	} {
-		name := step.name
+		name := step.name + "/f"
 		f := m.openLocally(t, name)
 		step.meanwhile(filepath.Join(m.at[1], name))
 		must(t, os.Chmod(filepath.Join(m.mnt, name), 0))
 		must(t, os.Remove(filepath.Join(m.mnt, name)))
 		must(t, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
-		if got, err := io.ReadAll(f); err != nil || string(got) != name {
-			t.Errorf("after the %s the file has %q: %v", name, got, err)
+		if got, err := io.ReadAll(f); err != nil || string(got) != pageOf(name) {
+			t.Errorf("after the %s the file has %.30q: %v", step.name, got, err)
 		}
 		must(t, f.Close())
 	}
