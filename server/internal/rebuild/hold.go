@@ -136,7 +136,7 @@ func (p *pass) tryRange(ctx context.Context, r *heldRange, patience time.Duratio
 	for i, m := range p.members {
 		osts[i] = m.OST
 	}
-	t, err := p.pace.acquire(ctx, osts, !r.direct)
+	t, err := p.pace.acquire(ctx, threadRequest{osts: osts, atMDS: !r.direct, urgent: p.h.writerWaitsFor(p.file.FID)})
 	if err != nil {
 		return nil, err
 	}

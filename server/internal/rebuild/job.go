@@ -221,6 +221,9 @@ func (j *job) choose(x situation, p plan, now time.Time) (_ lane, due time.Time)
 			}
 			at = later(at, j.quiet.Add(settleAfter))
 		}
+		if s < stepThaw && x.toThaw() != nil { // A writer waits for this step too, and its own lane may have all files of an OST.
+			to = laneThaw
+		}
 		if !at.After(now) {
 			j.step = s
 			return to, time.Time{}

@@ -48,6 +48,13 @@ type station struct {
 type thread struct {
 	stations []*station
 	granted  chan struct{}
+	urgent   bool
+}
+
+// threadRequest asks for a thread at some OSTs, and with atMDS at the MDS. urgent says that an application waits for the work.
+type threadRequest struct {
+	osts          []layout.OSTIndex
+	atMDS, urgent bool
 }
 
 func (t *thread) count(n int64) {
@@ -65,7 +72,7 @@ type pacer struct {
 	mds     station                      // guarded by mu
 	running int64                        // guarded by mu
 	next    time.Time                    // no range starts earlier; guarded by mu
-	// queue is in the order of arrival, and bounded by the healer's workers. guarded by mu
+	// queue has the urgent threads and then the others, each in the order of arrival. It is bounded by the healer's workers. guarded by mu
 	queue []*thread
 	alarm *time.Timer // ends the earliest rest that keeps a thread waiting; guarded by mu
 }
@@ -89,9 +96,9 @@ func (p *pacer) noteLoad(ost layout.OSTIndex, now time.Time) {
 	p.stationLocked(ost).busyUntil = now.Add(loadMemory)
 }
 
-// acquire waits for a thread at the OSTs, and if asked to at the MDS. release gives it back.
-func (p *pacer) acquire(ctx context.Context, osts []layout.OSTIndex, atMDS bool) (*thread, error) {
-	t := p.enqueue(osts, atMDS)
+// acquire waits for a thread. release gives it back.
+func (p *pacer) acquire(ctx context.Context, r threadRequest) (*thread, error) {
+	t := p.enqueue(r)
 	select {
 	case <-t.granted:
 	case <-ctx.Done():
@@ -103,17 +110,21 @@ func (p *pacer) acquire(ctx context.Context, osts []layout.OSTIndex, atMDS bool)
 	return t, nil
 }
 
-func (p *pacer) enqueue(osts []layout.OSTIndex, atMDS bool) *thread {
+func (p *pacer) enqueue(r threadRequest) *thread {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t := &thread{granted: make(chan struct{})}
-	for _, ost := range osts {
+	t := &thread{granted: make(chan struct{}), urgent: r.urgent}
+	for _, ost := range r.osts {
 		t.stations = append(t.stations, p.stationLocked(ost))
 	}
-	if atMDS {
+	if r.atMDS {
 		t.stations = append(t.stations, &p.mds)
 	}
-	p.queue = append(p.queue, t)
+	place := len(p.queue)
+	for t.urgent && place > 0 && !p.queue[place-1].urgent {
+		place--
+	}
+	p.queue = slices.Insert(p.queue, place, t)
 	p.grantLocked()
 	return t
 }

@@ -9,7 +9,9 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 )
 
-func fetchBetween(p *pacer, osts ...layout.OSTIndex) *thread { return p.enqueue(osts, false) }
+func fetchBetween(p *pacer, osts ...layout.OSTIndex) *thread {
+	return p.enqueue(threadRequest{osts: osts})
+}
 
 func runs(t *thread) bool {
 	select {
@@ -36,7 +38,7 @@ func TestPacerBoundsEachServer(t *testing.T) {
 			p.rateMB.Store(c.rateMB)
 			running := 0
 			for i := range layout.OSTIndex(32) {
-				if runs(p.enqueue([]layout.OSTIndex{i % 8, 8 + i%8}, c.relayed)) {
+				if runs(p.enqueue(threadRequest{osts: []layout.OSTIndex{i % 8, 8 + i%8}, atMDS: c.relayed})) {
 					running++
 				}
 			}
@@ -85,7 +87,7 @@ func TestPacerForgetsWhoLeaves(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	leave := func() {
-		if _, err := p.acquire(ended, []layout.OSTIndex{0}, true); err == nil {
+		if _, err := p.acquire(ended, threadRequest{osts: []layout.OSTIndex{0}, atMDS: true}); err == nil {
 			t.Fatal("a thread for a context that has ended")
 		}
 	}
@@ -93,7 +95,21 @@ func TestPacerForgetsWhoLeaves(t *testing.T) {
 	running := fetchBetween(p, 0)
 	leave() // It was waiting.
 	p.release(running, time.Now(), 0)
-	if !runs(running) || !runs(p.enqueue([]layout.OSTIndex{0}, true)) {
+	if !runs(running) || !runs(p.enqueue(threadRequest{osts: []layout.OSTIndex{0}, atMDS: true})) {
 		t.Error("a thread that was given up still counts")
+	}
+}
+
+func TestUrgentThreadsGoFirst(t *testing.T) {
+	p := newPacer(1)
+	urgent := threadRequest{osts: []layout.OSTIndex{0}, urgent: true}
+	running, ordinary := fetchBetween(p, 0), fetchBetween(p, 0)
+	first, second := p.enqueue(urgent), p.enqueue(urgent)
+	for i, next := range []*thread{first, second, ordinary} {
+		p.release(running, time.Now(), 0)
+		if !runs(next) {
+			t.Fatalf("thread %d has not got its turn", i)
+		}
+		running = next
 	}
 }

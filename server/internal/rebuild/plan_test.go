@@ -148,6 +148,10 @@ func TestCopyOfDoubtedSourceKeepsIt(t *testing.T) {
 func TestChooseLane(t *testing.T) {
 	now := time.Now()
 	later := backoff{until: now.Add(time.Minute)}
+	damaged := codedSituationOf("a b c", "0 1 2")
+	damaged.damaged = true
+	awaited := damaged
+	awaited.coding.thaw = []uint32{1}
 	for name, c := range map[string]struct {
 		x    situation
 		job  job
@@ -155,6 +159,8 @@ func TestChooseLane(t *testing.T) {
 	}{
 		"one copy left":            {situationOf("a b c", 3, "01i", ""), job{}, laneLastCopy},
 		"two copies left":          {situationOf("a b c", 3, "01i 12i", ""), job{}, laneRebuild},
+		"a repair":                 {damaged, job{}, laneRepair},
+		"a repair before a thaw":   {awaited, job{}, laneThaw},
 		"a move":                   {situationOf("a:drain b", 0, "01i", ""), job{}, laneMove},
 		"a copy that fails again":  {situationOf("a b", 2, "01i 12s", "unsettled"), job{relapse: later}, laneNone},
 		"a repair that is stuck":   {situationOf("a b", 2, "01i", "damaged"), job{retry: [stepCount]backoff{stepRepair: later}}, laneLastCopy},

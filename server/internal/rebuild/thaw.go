@@ -137,13 +137,34 @@ func (k *coder) orderThaw(f fid.FID, components []uint32, cursor []byte, canRun 
 		}
 		t.components = slices.Compact(slices.Sorted(slices.Values(slices.Concat(t.components, components))))
 		t.until, t.name, j.thawed = now.Add(thawLease), cmp.Or(name, t.name), true
-		// A writer who keeps failing for lack of room must not keep the file degraded.
-		if j.cancel != nil && canRun && (j.step == stepEncode || j.step == stepReconstruct && t.err == nil) {
+		if j.cancel != nil && canRun && j.yieldsToThaw() {
 			j.cancel()
 		}
 		reply = &wirepb.MirrorReply{Cursor: []byte{t.failures}, BytesDone: t.bytesDone, BytesLeft: t.bytesLeft}
 	})
 	return reply, err
+}
+
+// yieldsToThaw reports whether the step that is running is interrupted for the file's writers. A thaw that keeps failing, as for lack
+// of room, must not keep the file degraded.
+func (j *job) yieldsToThaw() bool {
+	switch j.step {
+	case stepEncode:
+		return true
+	case stepReconstruct:
+		return j.thaw.err == nil
+	case stepCompare, stepCopy:
+		return j.thaw.err == nil && j.retry[stepThaw].count == 0
+	}
+	return false
+}
+
+// writerWaitsFor reports whether a writer waits for the thaw of a file, and so for all work on it.
+func (h *Healer) writerWaitsFor(f fid.FID) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	j := h.jobs[f]
+	return j != nil && len(j.thaw.wanted(time.Now())) > 0
 }
 
 // cut takes their objects from the components behind a size, so that a truncate copies nothing only to discard it. Those without a seal lose

@@ -9,13 +9,22 @@ import (
 
 // snapshotBesideDeadWriter makes a snapshot that has to wait for the eviction of a client without power. Those who change other files must
 // not wait with it, although the healer serves both.
-func (r *run) snapshotBesideDeadWriter() {
+func (r *run) snapshotBesideDeadWriter() { r.writeBesidePendingSnapshot() }
+
+// returnToPendingSnapshot is the same with a host that is down at the cut, and returns while the snapshot waits.
+func (r *run) returnToPendingSnapshot() { r.writeBesidePendingSnapshot(r.hosts[2]) }
+
+func (r *run) writeBesidePendingSnapshot(absent ...*host) {
 	const (
 		deadWritersFiles = 40 // More than the healer has threads.
 		longestCall      = 5 * time.Second
 	)
 	coded := r.putFiles(10, twoPlusOne())
 	r.codeFiles(coded)
+	for _, h := range absent {
+		r.halt(killed, h)
+		time.Sleep(time.Minute)
+	}
 	dead := r.mountAfresh()
 	var abandoned []string
 	for range deadWritersFiles {
@@ -41,6 +50,10 @@ func (r *run) snapshotBesideDeadWriter() {
 			r.succeed("the snapshot", err)
 		}
 	})
+	for _, h := range absent {
+		time.Sleep(time.Second)
+		r.boot(h)
+	}
 	for _, at := range coded {
 		time.Sleep(4 * time.Second)
 		began := time.Now()

@@ -25,6 +25,8 @@ type scenario struct {
 	trash bool
 	// slow has slow disks and links, so that more steps overlap.
 	slow bool
+	// long leaves it out under -short.
+	long bool
 	run  func(*run)
 }
 
@@ -70,6 +72,8 @@ func scenarios() map[string]scenario {
 		"what others may change is cached":               {hosts: 4, run: (*run).shareFiles},
 		"reader follows an evicted writer":               {hosts: 3, run: (*run).writeAfterEviction},
 		"dead writer holds up only its own files":        {hosts: 3, run: (*run).snapshotBesideDeadWriter},
+		"OST that has missed a cut holds up no writer":   {hosts: 3, run: (*run).returnToPendingSnapshot},
+		"writer does not wait behind others' repairs":    {hosts: 3, slow: true, long: true, run: (*run).writeBehindRepairs},
 		"new OST serves no snapshot that is gone":        {hosts: 3, run: (*run).restoreBesideNewOSTs},
 		"space of snapshots is known for each target":    {hosts: 3, run: (*run).fillBesideSnapshots},
 		"new OST serves the snapshot that is left":       {hosts: 3, run: (*run).restoreOlderSnapshotOnNewOSTs},
@@ -80,6 +84,9 @@ func scenarios() map[string]scenario {
 func TestScenarios(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(scenarios())) {
 		t.Run(name, func(t *testing.T) {
+			if scenarios()[name].long && testing.Short() {
+				t.Skip("it takes half a minute")
+			}
 			t.Parallel()
 			if o := runTrial(t, trial{Seed: 1, Scenario: name}); o.Violation != "" {
 				t.Error(o.report(t))

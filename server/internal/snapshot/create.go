@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -91,6 +90,9 @@ func (m *Manager) create(ctx context.Context, name, class string) error {
 			return r.error
 		}
 		m.o.Log.Info("an attempt at a snapshot has failed", "name", name, "err", err)
+		if errors.Is(err, errReturned) { // Each OST causes only a few of these.
+			continue
+		}
 		if time.Since(began) > createTime && tries > failuresToAbsent || sleep(ctx, attemptPause) != nil {
 			return status.Errorf(status.Again, "no snapshot was made in %d attempts: %v: see lctl health, and try again", tries, err)
 		}
@@ -137,11 +139,8 @@ func (a *attempt) run(ctx context.Context) (err error) {
 		return err
 	}
 	resume()
-	for files = append(files, m.catalog.TakeSwapped()...); len(files) > 0; files = m.catalog.TakeSwapped() {
-		files = slices.DeleteFunc(files, func(f fid.FID) bool { return !m.o.MDT.IsNeeded(f) })
-		if err := m.o.Healer.Align(ctx, cut, files); err != nil {
-			return err
-		}
+	if err := a.alignUnlessOSTReturns(ctx, cut, files); err != nil {
+		return err
 	}
 	return a.show(cut.Unsure())
 }

@@ -18,7 +18,7 @@
 //     counts as absent.
 //  3. While all of them hold, the MDT cuts, between two transactions.
 //  4. The OSTs are released. Each says whether its hold has lasted, once its cut is on disk.
-//  5. The healer aligns the copies of the files that were being written.
+//  5. The healer aligns the copies of the files that were being written. The return of an absent OST ends the attempt.
 //  6. The snapshot's record is committed, and then clients see it.
 //
 // # Invariants
