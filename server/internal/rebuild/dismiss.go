@@ -79,7 +79,7 @@ func (h *Healer) mayHave(f fid.FID, object layout.Stripe) bool {
 }
 
 // dismissUnread has the OST take a file off its list, if nobody reads the damage: it is in a shard that the layout has given up, or only in
-// versions that nobody can read. It leaves other files with copies to their repair.
+// versions that nobody can read. It leaves other files with copies to their repair, and so to recheckAfterRepair.
 func (l *link) dismissUnread(f fid.FID) {
 	file, err := l.h.o.Files.File(f)
 	if err != nil {
@@ -102,6 +102,21 @@ func (l *link) dismissUnread(f fid.FID) {
 			l.dismiss(f, c, epochs)
 		}
 	}
+}
+
+// recheckAfterRepair is member.recheck for a mirror's copy. Damage that no copy could repair does not count if nobody reads it.
+func (w work) recheckAfterRepair(m *member) error {
+	damage := m.recheck()
+	if !errors.Is(damage, errDamaged) || len(w.o.Epochs()) == 0 {
+		return damage
+	}
+	f := w.x.file.FID
+	epochs, err := w.o.Files.EpochsRead(f)
+	if err != nil {
+		return damage
+	}
+	m.link.dismiss(f, m.Copy, epochs)
+	return m.recheck()
 }
 
 // isLostShard reports whether an object of a layout is a data shard that is decoded instead of read.

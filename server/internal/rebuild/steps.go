@@ -135,7 +135,7 @@ func (w work) repair(ctx context.Context) (failure error) {
 		}
 		note(w.repairHistory(ctx, w.x.sources(s))) // Last, since each repair leaves a lost image.
 		for _, m := range p.members {
-			note(m.recheck())
+			note(w.recheckAfterRepair(m))
 		}
 		w.noteRepairs(p)
 	}

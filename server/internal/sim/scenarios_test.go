@@ -64,6 +64,7 @@ func scenarios() map[string]scenario {
 		"interrupted O_TRUNC hides no bytes":             {hosts: 3, run: (*run).interruptEmptying},
 		"snapshots of busy files never change":           {hosts: 4, slow: true, run: (*run).swapDiskUnderBusySnapshots},
 		"damage that nobody reads is not listed":         {hosts: 3, run: (*run).rotBehindSnapshot},
+		"damage that nobody reads needs no sound copy":   {hosts: 3, trash: true, run: (*run).rotUnreadImageOfLastCopy},
 		"restore lists a file without objects":           {hosts: 3, run: (*run).restoreAfterEmptyingCoded},
 		"new copy gets history of unknown snapshots":     {hosts: 3, run: (*run).rebuildBehindUnknownSnapshot},
 		"rollback blames no file of the trash":           {hosts: 3, trash: true, run: (*run).rollBackUnderTrash},
@@ -526,6 +527,18 @@ func (r *run) rotBehindSnapshot() {
 	r.takeSnapshot()
 	r.overwrite(paths[0])
 	r.rotOST(r.hosts[1], 1)
+}
+
+// rotUnreadImageOfLastCopy damages old bytes of a mirrored file, which was in the trash when its snapshot was made, and loses the other copy.
+func (r *run) rotUnreadImageOfLastCopy() {
+	paths := r.putFiles(1, striping{stripes: 1, copies: 2})
+	i := r.model.Live[paths[0]]
+	holders := slices.DeleteFunc(slices.Clone(r.hosts), func(h *host) bool { return len(r.usersOf(h)) == 0 })
+	r.unlinkFiles(paths)
+	r.takeSnapshot()
+	r.empty(r.takeFromTrash(i), false)
+	r.rotOST(holders[0], 1)
+	r.destroyOST(holders[1])
 }
 
 func (r *run) restoreAfterEmptyingCoded() {

@@ -36,7 +36,7 @@ func (s *Store) Verify(ctx context.Context, cursor []byte) (next []byte, readByt
 			return nil, readBytes, err
 		}
 		cursor = append(key, 0)
-		n, err := s.verifyRecord(e, key)
+		n, err := s.verifyRecord(e, key, s.state.Load().epochs)
 		if err != nil && !isFinding(err) {
 			return nil, readBytes, err
 		}
@@ -50,8 +50,8 @@ func isFinding(err error) bool {
 	return errors.Is(err, status.IO) || errors.Is(err, status.NotExist) || ofd.IsOutdated(err)
 }
 
-// verifyRecord verifies the header or the images with a key, and returns how much it has read.
-func (s *Store) verifyRecord(e *env.Env, key []byte) (int64, error) {
+// verifyRecord verifies the header or the images with a key for the snapshots of some epochs, and returns how much it has read.
+func (s *Store) verifyRecord(e *env.Env, key []byte, readers history.Epochs) (int64, error) {
 	id, err := fid.ObjectFromKey(key)
 	if err != nil {
 		return 0, nil
@@ -62,10 +62,10 @@ func (s *Store) verifyRecord(e *env.Env, key []byte) (int64, error) {
 	}
 	defer p.release(false)
 	if len(key) != len(segmentKey(id, 0, 0)) {
-		return 0, p.checkVersions()
+		return 0, p.checkVersionsOf(readers)
 	}
 	_, epoch := history.SplitEpoch(key)
-	return p.verifySegment(decodeSegment(key, nil).index, epoch)
+	return p.verifySegment(decodeSegment(key, nil).index, epoch, readers)
 }
 
 // checkVersions reports the object if a version is void. A version of an object that had never been written is left out,
@@ -86,8 +86,8 @@ func (p *past) checkVersionsOf(epochs history.Epochs) error {
 	return nil
 }
 
-// verifySegment reads those images of a record that a snapshot needs.
-func (p *past) verifySegment(index uint64, epoch fid.Epoch) (int64, error) {
+// verifySegment reads those images of a record that the snapshot of one of readers needs.
+func (p *past) verifySegment(index uint64, epoch fid.Epoch, readers history.Epochs) (int64, error) {
 	list, err := p.s.layers(p.e, p.id, index, 0)
 	if err != nil {
 		return 0, err
@@ -95,6 +95,9 @@ func (p *past) verifySegment(index uint64, epoch fid.Epoch) (int64, error) {
 	seg := list.at(index, epoch)
 	var needed Blocks
 	for _, snapshot := range p.state.epochs.Within(0, epoch) {
+		if !readers.Has(snapshot) {
+			continue
+		}
 		size := p.headerAt(snapshot).size
 		for i := range segmentBlocks {
 			if seg.offset(i) < size && list.image(i, snapshot) == seg {
@@ -115,7 +118,7 @@ func (s *Store) Recheck(ctx context.Context, id fid.ObjectID, offset uint64) (da
 	return s.RecheckFor(ctx, id, s.state.Load().epochs, offset)
 }
 
-// RecheckFor is Recheck, except that a void version counts only in one of some epochs, which are in ascending order.
+// RecheckFor is Recheck for the versions of some epochs, which are in ascending order.
 func (s *Store) RecheckFor(ctx context.Context, id fid.ObjectID, epochs []fid.Epoch, offset uint64) (damaged bool, err error) {
 	e, start := env.New(), segmentKey(id, offset/segmentBytes, 0)
 	p, err := s.acquire(e, id, false)
@@ -124,10 +127,10 @@ func (s *Store) RecheckFor(ctx context.Context, id fid.ObjectID, epochs []fid.Ep
 		p.release(false)
 	}
 	if err == nil {
-		err = s.verifyRecords(ctx, e, start, objectKey(id, keyEnd))
+		err = s.verifyRecords(ctx, e, start, objectKey(id, keyEnd), epochs)
 	}
 	if err == nil {
-		err = s.verifyRecords(ctx, e, objectKey(id, keySegment), start)
+		err = s.verifyRecords(ctx, e, objectKey(id, keySegment), start, epochs)
 	}
 	if isFinding(err) {
 		return errors.Is(err, status.IO), nil
@@ -136,13 +139,13 @@ func (s *Store) RecheckFor(ctx context.Context, id fid.ObjectID, epochs []fid.Ep
 }
 
 // verifyRecords verifies the records in [from, to), up to the first error.
-func (s *Store) verifyRecords(ctx context.Context, e *env.Env, from, to []byte) error {
+func (s *Store) verifyRecords(ctx context.Context, e *env.Env, from, to []byte, readers history.Epochs) error {
 	for ; ctx.Err() == nil; e.Reset() {
 		key, err := s.firstKey(e, from, to)
 		if key == nil {
 			return err
 		}
-		if _, err := s.verifyRecord(e, key); err != nil {
+		if _, err := s.verifyRecord(e, key, readers); err != nil {
 			return err
 		}
 		from = append(key, 0)
