@@ -127,7 +127,7 @@ func (l *roomLoad) takePause() time.Duration {
 	for _, w := range l.workers {
 		took := time.Duration(w.slowest.Swap(0))
 		if took > pauseLimit {
-			l.t.Logf("a call of worker %d has taken %v:\n%s", w.index, took, w.history())
+			l.t.Logf("a call of worker %d has taken %v, %s", w.index, took, w.slowestCalls.Load())
 		}
 		longest = max(longest, took)
 	}

@@ -34,6 +34,8 @@ type torturer struct {
 	ops, syncs atomic.Int64
 	began      atomic.Int64 // when the call under way began, Unix ns; 0 for none
 	slowest    atomic.Int64 // ns, reset by who reads it
+	// slowestCalls is a string: when the slowest call began, and the calls up to it.
+	slowestCalls atomic.Value
 
 	mu  sync.Mutex
 	log []string // the last calls; guarded by mu
@@ -103,6 +105,7 @@ func (w *torturer) run(stop <-chan struct{}) error {
 		err := w.step()
 		w.began.Store(0)
 		if d := int64(time.Since(start)); d > w.slowest.Load() {
+			w.slowestCalls.Store(fmt.Sprintf("from %s:\n%s", start.Format("15:04:05.000"), w.history()))
 			w.slowest.Store(d)
 		}
 		if err != nil {
