@@ -7494,6 +7494,9 @@ type LookupRequest struct {
 	ParentSeq uint64                 `protobuf:"fixed64,2,opt,name=parent_seq,json=parentSeq,proto3" json:"parent_seq,omitempty"`
 	ParentOid uint32                 `protobuf:"varint,3,opt,name=parent_oid,json=parentOid,proto3" json:"parent_oid,omitempty"`
 	Name      []byte                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
+	// data_room asks for DOM of a file that lies on the MDT alone, and for its bytes as bulk, if they are no more than this. An MDT that grants
+	// no local opens ignores it.
+	DataRoom uint32 `protobuf:"varint,6,opt,name=data_room,json=dataRoom,proto3" json:"data_room,omitempty"`
 	// want is the lock that the sender would like on the inode of the answer; the reply says what was granted.
 	Want          *LockWant `protobuf:"bytes,41,opt,name=want,proto3" json:"want,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -7556,6 +7559,13 @@ func (x *LookupRequest) GetName() []byte {
 		return x.Name
 	}
 	return nil
+}
+
+func (x *LookupRequest) GetDataRoom() uint32 {
+	if x != nil {
+		return x.DataRoom
+	}
+	return 0
 }
 
 func (x *LookupRequest) GetWant() *LockWant {
@@ -8758,6 +8768,8 @@ type UnlinkReply struct {
 	Parent *Attr `protobuf:"bytes,2,opt,name=parent,proto3" json:"parent,omitempty"`
 	// trash says that the trash was on. A replay follows it.
 	Trash bool `protobuf:"varint,3,opt,name=trash,proto3" json:"trash,omitempty"`
+	// uncommitted_file says that another client's create or bytes of the file were not on disk. A replay does without them.
+	UncommittedFile bool `protobuf:"varint,4,opt,name=uncommitted_file,json=uncommittedFile,proto3" json:"uncommitted_file,omitempty"`
 	// recovery is what a replay of this request needs to know of its first run; the server's own format.
 	Recovery      []byte `protobuf:"bytes,15,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -8811,6 +8823,13 @@ func (x *UnlinkReply) GetParent() *Attr {
 func (x *UnlinkReply) GetTrash() bool {
 	if x != nil {
 		return x.Trash
+	}
+	return false
+}
+
+func (x *UnlinkReply) GetUncommittedFile() bool {
+	if x != nil {
+		return x.UncommittedFile
 	}
 	return false
 }
@@ -16855,14 +16874,15 @@ const file_wire_proto_rawDesc = "" +
 	"\x06inodes\x18\x03 \x01(\x04R\x06inodes\x12#\n" +
 	"\rgranted_bytes\x18\x04 \x01(\x04R\fgrantedBytes\x12%\n" +
 	"\x0egranted_inodes\x18\x05 \x01(\x04R\rgrantedInodes\x12\x18\n" +
-	"\amissing\x18\x06 \x01(\bR\amissing\"\xbf\x01\n" +
+	"\amissing\x18\x06 \x01(\bR\amissing\"\xdc\x01\n" +
 	"\rLookupRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x1d\n" +
 	"\n" +
 	"parent_seq\x18\x02 \x01(\x06R\tparentSeq\x12\x1d\n" +
 	"\n" +
 	"parent_oid\x18\x03 \x01(\rR\tparentOid\x12\x12\n" +
-	"\x04name\x18\x04 \x01(\fR\x04name\x12)\n" +
+	"\x04name\x18\x04 \x01(\fR\x04name\x12\x1b\n" +
+	"\tdata_room\x18\x06 \x01(\rR\bdataRoom\x12)\n" +
 	"\x04want\x18) \x01(\v2\x15.strake.wire.LockWantR\x04wantJ\x04\b\x05\x10\x06\"|\n" +
 	"\x04Data\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x18\n" +
@@ -16974,11 +16994,12 @@ const file_wire_proto_rawDesc = "" +
 	"\aremoval\x18\x01 \x01(\x06R\aremoval\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12\x18\n" +
 	"\aprogram\x18\x03 \x01(\fR\aprogram\x12\x1c\n" +
-	"\ttemporary\x18\x04 \x01(\bR\ttemporary\"\x91\x01\n" +
+	"\ttemporary\x18\x04 \x01(\bR\ttemporary\"\xbc\x01\n" +
 	"\vUnlinkReply\x12%\n" +
 	"\x04attr\x18\x01 \x01(\v2\x11.strake.wire.AttrR\x04attr\x12)\n" +
 	"\x06parent\x18\x02 \x01(\v2\x11.strake.wire.AttrR\x06parent\x12\x14\n" +
-	"\x05trash\x18\x03 \x01(\bR\x05trash\x12\x1a\n" +
+	"\x05trash\x18\x03 \x01(\bR\x05trash\x12)\n" +
+	"\x10uncommitted_file\x18\x04 \x01(\bR\x0funcommittedFile\x12\x1a\n" +
 	"\brecovery\x18\x0f \x01(\fR\brecovery\"\x92\x03\n" +
 	"\rRenameRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x19\n" +

@@ -6232,6 +6232,11 @@ func (m *LookupRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xca
 	}
+	if m.DataRoom != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DataRoom))
+		i--
+		dAtA[i] = 0x30
+	}
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
@@ -7396,6 +7401,16 @@ func (m *UnlinkReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Recovery)))
 		i--
 		dAtA[i] = 0x7a
+	}
+	if m.UncommittedFile {
+		i--
+		if m.UncommittedFile {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x20
 	}
 	if m.Trash {
 		i--
@@ -21061,6 +21076,9 @@ func (m *LookupRequest) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.DataRoom != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.DataRoom))
+	}
 	if m.Want != nil {
 		l = m.Want.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
@@ -21507,6 +21525,9 @@ func (m *UnlinkReply) SizeVT() (n int) {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	if m.Trash {
+		n += 2
+	}
+	if m.UncommittedFile {
 		n += 2
 	}
 	l = len(m.Recovery)
@@ -40213,6 +40234,25 @@ func (m *LookupRequest) UnmarshalVT(dAtA []byte) error {
 				m.Name = []byte{}
 			}
 			iNdEx = postIndex
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DataRoom", wireType)
+			}
+			m.DataRoom = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.DataRoom |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 41:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Want", wireType)
@@ -43246,6 +43286,26 @@ func (m *UnlinkReply) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Trash = bool(v != 0)
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field UncommittedFile", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.UncommittedFile = bool(v != 0)
 		case 15:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Recovery", wireType)
