@@ -105,8 +105,8 @@ func TestSharingDoesNotAllocate(t *testing.T) {
 	_ = d.do(wire.OpGetattr, &wirepb.GetattrRequest{Seq: uint64(p.Seq), Oid: p.OID})
 	o, s := requestOf(d.e), mdd.Slot{Cookie: record.NameHash(7).Cookie(0)}
 	last := c.kv.Last()
-	removed := []mdd.EntryID{{Dir: p, Cookie: s.Cookie}}
-	c.h.ops.Sharing.NoteRemoved(removed, record.Stamp{Transno: last, Client: o.op.By.Client})
+	removed := &mdd.Txn{Removed: []mdd.EntryID{{Dir: p, Cookie: s.Cookie}}}
+	c.h.ops.Sharing.NotePublished(removed, record.Stamp{Transno: last, Client: o.op.By.Client})
 	n := testing.AllocsPerRun(200, func() {
 		o.op.Deps.Reset()
 		o.op.Deps.Add(record.Stamp{Transno: last, Client: o.op.By.Client})
@@ -115,7 +115,7 @@ func TestSharingDoesNotAllocate(t *testing.T) {
 		if err := o.op.Deps.Agree(o.ctx()); err != nil {
 			t.Error(err)
 		}
-		c.h.ops.Sharing.NoteRemoved(removed, record.Stamp{Transno: last, Client: o.op.By.Client})
+		c.h.ops.Sharing.NotePublished(removed, record.Stamp{Transno: last, Client: o.op.By.Client})
 	})
 	if n != 0 {
 		t.Errorf("%v allocations", n)

@@ -26,7 +26,7 @@ func (l *losing) uncommittedReport(data ...*wirepb.DataExtent) (fid.FID, store.T
 	return f, n
 }
 
-// TestUncommittedReportAndUnlink: another client's unlink depends on a report only if that has data, and survives the reporter's loss either way.
+// TestUncommittedReportAndUnlink: another client's unlink waits for a report only at the level 2, and survives the reporter's loss either way.
 func TestUncommittedReportAndUnlink(t *testing.T) {
 	for name, x := range map[string]struct {
 		level string
@@ -34,7 +34,7 @@ func TestUncommittedReportAndUnlink(t *testing.T) {
 		waits bool
 	}{
 		"without data":        {"1", nil, false},
-		"with data":           {"1", []*wirepb.DataExtent{bytesAt(0, 3, 'x')}, true},
+		"with data":           {"1", []*wirepb.DataExtent{bytesAt(0, 3, 'x')}, false},
 		"commit_on_sharing=2": {"2", nil, true},
 	} {
 		t.Run(name, func(t *testing.T) {

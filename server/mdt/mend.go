@@ -149,7 +149,7 @@ func (l liveTarget) Acquire() error {
 
 func (l liveTarget) Release(n store.Transno, err error) {
 	if n != 0 {
-		l.h.ops.Sharing.NoteRemoved(l.o.Txn.Removed, record.Stamp{Transno: n})
+		l.h.ops.Sharing.NotePublished(&l.o.Txn, record.Stamp{Transno: n})
 	}
 	if h := l.h; !h.mending.doubted.IsZero() { // Only now does the healer find the entry.
 		h.periods.NeedVerification(h.mending.doubted)

@@ -3,6 +3,7 @@ package mdt
 import (
 	"errors"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdop"
@@ -24,7 +25,15 @@ func (q *request) unlink() error {
 	}
 	u := &q.change.unlink
 	*u = mdop.Unlink{Parent: parent, Name: m.Name, Rmdir: m.Rmdir}
-	if err := q.op.PrepareUnlink(q.ctx(), u); err != nil {
+	if first := &q.rep.unlink; q.replay.on && first.UncommittedFile {
+		u.UncommittedFile = fid.FID{Seq: fid.Seq(first.Attr.GetSeq()), OID: first.Attr.GetOid()}
+	}
+	err = q.op.PrepareUnlink(q.ctx(), u)
+	if errors.Is(err, mdop.ErrFileLost) {
+		q.op.Begin()
+		return q.commit(nil) // A replay gets the reply of its first run.
+	}
+	if err != nil {
 		return err
 	}
 	if err := q.op.CheckRemoval(u.Inode.FID); err != nil {
@@ -66,6 +75,7 @@ func (q *request) commitUnlink(u *mdop.Unlink) error {
 	r := &q.rep.unlink
 	r.Attr = &q.rep.attr
 	r.Parent = &q.rep.parent
+	r.UncommittedFile = !u.UncommittedFile.IsZero()
 	q.putRemoved(r.Attr, &u.Inode)
 	q.putAttr(r.Parent, &u.Dir)
 	if err := q.commit(r); err != nil {

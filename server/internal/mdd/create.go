@@ -97,7 +97,11 @@ func (t *Txn) Create(n, dir *record.Inode, a *CreateArgs, s *Slot, encoded []byt
 			return err
 		}
 	}
-	t.PutNew(n)
+	if n.IsFile() {
+		t.putStamped(n)
+	} else {
+		t.PutNew(n)
+	}
 	t.UseFID(n.FID)
 	return nil
 }

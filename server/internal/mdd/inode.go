@@ -85,6 +85,12 @@ func (t *Txn) Put(n *record.Inode) {
 		t.PutNew(n)
 		return
 	}
+	t.Altered = append(t.Altered, n.FID)
+	t.putStamped(n)
+}
+
+// putStamped is Put for a change that Txn.Altered leaves out.
+func (t *Txn) putStamped(n *record.Inode) {
 	n.Own = record.Stamp{Client: n.Own.Followed(t.Client, t.NS.KV.Committed())}
 	if n.ObjectsChanged {
 		t.Tx.Put(t.NS.Tables.Inode, t.key(n.FID), t.encode(n), record.AtOwnStamp, record.AtContentStamp)
@@ -114,7 +120,7 @@ func (t *Txn) PutAtime(n *record.Inode) {
 // file's data still tells size and mtime.
 func (t *Txn) PutReported(n *record.Inode, stamped bool) {
 	if stamped {
-		t.Put(n)
+		t.putStamped(n)
 	} else if n.ObjectsChanged {
 		t.Tx.Put(t.NS.Tables.Inode, t.key(n.FID), t.encode(n), record.AtContentStamp)
 	} else {

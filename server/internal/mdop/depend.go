@@ -24,7 +24,7 @@ const DependenciesMax = 7
 //	create, mkdir, …     directory's own, entry (absent)
 //	O_TMPFILE            directory's own
 //	link                 directory's own, entry (absent), inode's own
-//	unlink               directory's own, entry, inode's own
+//	unlink               directory's own, entry, inode's own (but see Unlink.UncommittedFile)
 //	rmdir                directory's own, entry, inode's own, its content
 //	rename               old directory's own, new directory's own if it is another, old entry, new entry or its
 //	                     absence, moved inode's own; the other inode's own if there is one, and its content if it
@@ -48,6 +48,8 @@ type Dependencies struct {
 
 	// list is what the operation has declared since it took its locks.
 	list []record.Stamp
+	// dispensable counts the last of list, whose changes the operation can do without.
+	dispensable int
 	// The newest uncommitted changes of other clients: beyond among what the operation rests on besides list, above
 	// among the directories that a rename has walked, and shown among what the operation has read for its caller.
 	beyond, above, shown store.Transno
@@ -63,6 +65,7 @@ func (d *Dependencies) start(s *Sharing) { *d = Dependencies{sharing: s, list: d
 // Reset forgets what has been declared. Op.LockAll calls it.
 func (d *Dependencies) Reset() {
 	d.list = d.list[:0]
+	d.dispensable = 0
 	d.beyond = 0
 }
 
@@ -79,6 +82,19 @@ func (d *Dependencies) Add(s record.Stamp) {
 		d.list = append(d.list, s)
 	}
 }
+
+// addDispensable is Add for the last stamps of an operation that neither waits for their commit, nor needs them in a
+// replay. They are declared for an MDT of release 0.3.0 that gets the replay.
+func (d *Dependencies) addDispensable(stamps ...record.Stamp) {
+	needed := len(d.list)
+	for _, s := range stamps {
+		d.Add(s)
+	}
+	d.dispensable = len(d.list) - needed
+}
+
+// needed is list without the dispensable stamps.
+func (d *Dependencies) needed() []record.Stamp { return d.list[:len(d.list)-d.dispensable] }
 
 // Absent declares that the operation rests on a name not being there; s is where it would go. In the list that is the
 // zero stamp: a replay finds the name absent or not, whoever removed it. For commit on share it is the name's removal.
@@ -114,7 +130,7 @@ func (d *Dependencies) Agree(ctx context.Context) error {
 	if !d.commitsOnShare() {
 		return nil
 	}
-	s := d.newestOfOthers(d.list)
+	s := d.newestOfOthers(d.needed())
 	if d.waited == 0 {
 		d.sharing.consumed(s, d.foreseen)
 	}
@@ -134,7 +150,7 @@ func (d *Dependencies) sameAsFirstRun() error {
 		return status.Errorf(status.Stale, "mdt: the replay depends on %d changes, its first run did on %d",
 			len(d.list), len(d.firstRun))
 	}
-	for i, s := range d.list {
+	for i, s := range d.needed() {
 		if s.Transno != d.firstRun[i] {
 			return status.Errorf(status.Stale, "mdt: the replay's dependency %d was changed in %#x, for its first run in %#x",
 				i, uint64(s.Transno), uint64(d.firstRun[i]))

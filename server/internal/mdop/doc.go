@@ -22,7 +22,8 @@
 //   - replay: an operation that an earlier start has replied to, done again with the same result.
 //   - compound: a transaction of many changes, under locks that its caller has taken for all of them.
 //
-// Invariant: a replay makes the change of its first run, with its stamps and times, or is refused and makes none.
+// Invariant: a replay makes the change of its first run, with its stamps and times, or is refused and makes none. An
+// unlink whose file was lost succeeds without a change.
 //
 // Invariant: with commit on share, what an operation changes rests on its own client's changes and on what is on disk.
 //

@@ -155,7 +155,7 @@ func (o *Op) Publish() (store.Transno, error) {
 	o.mustBeAdmitted()
 	n, err := o.Txn.Publish()
 	if err == nil {
-		o.noteRemoved(n)
+		o.notePublished(n)
 	}
 	o.Finish(err)
 	return n, err
@@ -170,7 +170,7 @@ func (o *Op) PublishBy(publish func() (store.Transno, error)) error {
 		return err
 	})
 	if err == nil {
-		o.noteRemoved(n)
+		o.notePublished(n)
 	}
 	return err
 }
@@ -181,9 +181,9 @@ func (o *Op) mustBeAdmitted() {
 	}
 }
 
-// noteRemoved comes while the names are locked, so that whoever finds one of them free also finds who has removed it.
-func (o *Op) noteRemoved(n store.Transno) {
-	o.core.Sharing.NoteRemoved(o.Txn.Removed, record.Stamp{Transno: n, Client: o.By.Client})
+// notePublished comes while the names are locked, so that whoever finds one of them free also finds who has removed it.
+func (o *Op) notePublished(n store.Transno) {
+	o.core.Sharing.NotePublished(&o.Txn, record.Stamp{Transno: n, Client: o.By.Client})
 }
 
 // Finish ends the transaction, which is published if err is nil, and aborted otherwise. It ends the waits for inodes

@@ -72,13 +72,17 @@ func (r *removals) find(key uint64, committed store.Transno) record.Stamp {
 	return s
 }
 
-// NoteRemoved remembers that a published transaction, stamped by, has removed entries. An Op that publishes calls it.
-// Precondition: their names are still locked.
-func (s *Sharing) NoteRemoved(entries []mdd.EntryID, by record.Stamp) {
+// NotePublished remembers which entries a transaction, stamped by, has removed, and which files it has altered. An Op
+// that publishes calls it.
+// Precondition: those are still locked.
+func (s *Sharing) NotePublished(t *mdd.Txn, by record.Stamp) {
 	if s.Level.Load() == ShareNothing {
 		return
 	}
-	for _, e := range entries {
+	for _, f := range t.Altered {
+		s.altered.Note(f, by.Transno)
+	}
+	for _, e := range t.Removed {
 		s.removed.add(removalKey(e.Dir, e.Cookie), by, s.dev.Committed())
 	}
 }

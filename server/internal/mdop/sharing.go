@@ -39,6 +39,8 @@ type Sharing struct {
 	// untracked has operations declare no dependencies, for `strake bench seeds`. It is nil without fault injection.
 	untracked *stats.Control
 	removed   removals
+	// altered has the changes of mdd.Txn.Altered.
+	altered LastChanges
 	// producers is by a hash of the client. Clients that share an element only cause needless commits.
 	producers [256]producer
 

@@ -2,6 +2,7 @@ package mdop
 
 import (
 	"context"
+	"errors"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -18,27 +19,62 @@ type Unlink struct {
 	Name   []byte
 	// Rmdir says that the name must be a directory's. Otherwise it must not.
 	Rmdir bool
+	// UncommittedFile is the file, if the unlink has not waited for the commit of another client's create or writes of it.
+	// PrepareUnlink sets it in a first run. For a replay the caller sets it to the same.
+	UncommittedFile fid.FID
 
 	// Dir is the parent, and Inode what the name leads to.
 	Dir, Inode record.Inode
 	entry      record.Dirent
 }
 
+// ErrFileLost says that a replay has nothing to remove, because the create of Unlink.UncommittedFile was lost.
+var ErrFileLost = errors.New("mdt: the create of the removed file was lost")
+
 // PrepareUnlink locks the name and its inode, and checks that the caller may remove it.
 func (o *Op) PrepareUnlink(ctx context.Context, u *Unlink) error {
 	if o.compound {
 		return o.checkUnlink(u)
 	}
-	if err := o.lockByName(func() (bool, error) { return o.lockUnlink(ctx, u) }); err != nil {
+	err := o.lockByName(func() (bool, error) { return o.lockUnlink(ctx, u) })
+	if errors.Is(err, status.NotExist) && !u.UncommittedFile.IsZero() {
+		return ErrFileLost
+	}
+	if err != nil {
 		return err
 	}
+	if o.Deps.sparesCommit(u) {
+		u.UncommittedFile = u.Inode.FID
+	}
 	o.Deps.Add(u.Dir.Own)
+	if u.UncommittedFile == u.Inode.FID {
+		o.Deps.addDispensable(u.entry.Stamp, u.Inode.Own)
+		return o.BeginAfter(ctx)
+	}
 	o.Deps.Add(u.entry.Stamp)
 	o.Deps.Add(u.Inode.Own)
 	if u.Inode.IsDir() {
 		o.Deps.Add(u.Inode.Content)
 	}
 	return o.BeginAfter(ctx)
+}
+
+// sparesCommit reports whether another client's changes of the file are not on disk, and the unlink has the same result
+// whether or not a crash loses them. That holds for its create and its writes: file and name are gone either way.
+func (d *Dependencies) sparesCommit(u *Unlink) bool {
+	s := d.sharing
+	if !d.commitsOnShare() || !d.uncommittedOfOther(u.Inode.Own) || !u.Inode.IsFile() || u.Inode.Nlink != 1 {
+		return false
+	}
+	if s.Level.Load() == ShareReads { // The reply shows the file's attributes.
+		return false
+	}
+	committed := s.dev.Committed()
+	// After a lost rename the file would be back under its old name, and after a lost chown the unlink may be forbidden.
+	isAltered := s.altered.Newest(u.Inode.FID) > committed
+	// After a lost removal the name would lead to an older file.
+	followsRemoval := s.removed.find(removalKey(u.Parent, u.entry.Cookie), committed).Transno != 0
+	return !isAltered && !followsRemoval
 }
 
 // ApplyUnlink adds a prepared unlink to the transaction. An inode that loses its last name becomes an orphan if it is
@@ -58,7 +94,11 @@ func (o *Op) lockUnlink(ctx context.Context, u *Unlink) (retry bool, err error) 
 		return false, err
 	}
 	locked := u.entry.Child
-	o.Deps.Foresee(u.Dir.Own, u.entry.Stamp, u.Inode.Own)
+	if o.Deps.sparesCommit(u) {
+		o.Deps.Foresee(u.Dir.Own)
+	} else {
+		o.Deps.Foresee(u.Dir.Own, u.entry.Stamp, u.Inode.Own)
+	}
 	o.Locks.Reset()
 	o.Locks.Dir(u.Parent, ldlm.CW)
 	o.Locks.name(u.Parent, o.core.NS.Key.Hash(u.Name))

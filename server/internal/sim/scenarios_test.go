@@ -78,6 +78,7 @@ func scenarios() map[string]scenario {
 		"new OST serves no snapshot that is gone":        {hosts: 3, run: (*run).restoreBesideNewOSTs},
 		"space of snapshots is known for each target":    {hosts: 3, run: (*run).fillBesideSnapshots},
 		"new OST serves the snapshot that is left":       {hosts: 3, run: (*run).restoreOlderSnapshotOnNewOSTs},
+		"consumer outlives its producer and the MDS":     {hosts: 3, run: (*run).loseProducerWithMDS},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
