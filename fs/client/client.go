@@ -101,9 +101,10 @@ type Client struct {
 	staged stagedChanges
 	admin  adminQueries
 
-	atimes    pendingAtimes
-	lookahead lookahead
-	openAhead openAhead
+	atimes     pendingAtimes
+	lookahead  lookahead
+	lookupData lookupData
+	openAhead  openAhead
 	// renames counts those under way; renamedAt is when the last one ended, in nanoseconds.
 	renames   atomic.Int64
 	renamedAt atomic.Int64

@@ -29,13 +29,17 @@ func (c *Client) openFileLocally(ctx context.Context, by *metacache.Opener, f fi
 		return false
 	}
 	_, hasBytes := c.heads.Cached(f)
-	return c.meta.Opens.OpenFileLocally(ctx, by, f, e, func(encoded []byte, hasPages bool) bool {
+	opened := c.meta.Opens.OpenFileLocally(ctx, by, f, e, func(encoded []byte, hasPages bool) bool {
 		if !hasBytes && (!hasPages || c.mdts.Of(f).MDC.LocalOpenMissedWithin(pagesInDoubt)) {
 			return false
 		}
 		l, err := c.decode(encoded)
 		return err == nil && !l.HasObjects()
 	})
+	if opened && hasBytes {
+		c.lookupData.needed()
+	}
+	return opened
 }
 
 // barLocalOpens is mdc.MDC.BeginChange for an inode, or with a name for an entry of a directory.

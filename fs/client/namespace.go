@@ -51,6 +51,9 @@ func (c *Client) askEntry(ctx context.Context, who *mdc.Caller, parent fid.FID, 
 	before, _ := c.meta.LastSeen(at)
 	k, o := c.meta.Begin(before, e), c.ahead.lookup(parent.Ino(), entry)
 	dir := c.meta.BeginLookup(parent)
+	if before.IsZero() && c.lookupData.isWanted() {
+		e.Room = int(max(0, min(aheadFileBytes, c.openAhead.limit()-c.heads.AheadBytes())))
+	}
 	if err := c.mdts.Of(parent).MDC.Lookup(ctx, who, parent, entry, e); err != nil {
 		if status.Of(err) == status.NotExist {
 			c.meta.KeepAbsent(&dir, at)
@@ -64,6 +67,11 @@ func (c *Client) askEntry(ctx context.Context, who *mdc.Caller, parent fid.FID, 
 		return false, err
 	}
 	c.meta.Keep(&k, e, at)
+	if e.DataLock != 0 {
+		c.lookupData.fetched()
+		c.heads.OpenedAhead(e, c.openAhead.limit())
+		c.mdts.Of(parent).MDC.SettleData(e) // Whoever has DOM pinned must wait for no other lock.
+	}
 	if err = c.fillStat(ctx, e, nil, a, o); err == nil && before.IsZero() {
 		c.mdts.Unpin(e)
 		c.lookedUp(ctx, who, parent)

@@ -80,6 +80,9 @@ func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening
 	}
 	if by != nil {
 		o.shared = c.meta.Opens.Add(by, &k, e, 1)
+		if e.DataLock != 0 && e.Attr.Size <= aheadFileBytes {
+			c.lookupData.needed()
+		}
 	}
 	return c.opened(ctx, e, in, &o, a)
 }

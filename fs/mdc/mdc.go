@@ -73,7 +73,7 @@ type Entry struct {
 	Bits   ldlm.Bits
 	window lockcache.Window
 
-	// Data is of a file with a component on the MDT, if HasData. Bytes are all of that component or none: an open brings them if they are Room at most.
+	// Data is of a file with a component on the MDT, if HasData. Bytes are all of that component or none: an open or a lookup brings them if they are Room at most.
 	Data    Data
 	HasData bool
 	Room    int

@@ -22,6 +22,7 @@ func (m *MDC) Lookup(ctx context.Context, c *Caller, parent fid.FID, name string
 	q.ParentSeq, q.ParentOid = uint64(parent.Seq), parent.OID
 	q.Name = append(q.Name[:0], name...)
 	q.Want = m.want(out.Want)
+	q.DataRoom = uint32(out.Room)
 	return m.entry(ctx, wire.OpLookup, q, out)
 }
 

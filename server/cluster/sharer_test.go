@@ -147,6 +147,9 @@ func (m *sharer) wantText(h *client.Handle, f sharedFile) {
 // cacheOpens reads files, and checks that these are the mount's cached opens then.
 func (m *sharer) cacheOpens(who *mdc.Caller, files ...sharedFile) {
 	m.t.Helper()
+	for _, f := range files { // A lookup that follows a read would bring the bytes, and the open would be a local one.
+		must(m.t, m.Lookup(m.t.Context(), who, fid.Root, f.name, new(attr.Attr)))
+	}
 	for _, f := range files {
 		must(m.t, m.verify(who, f, syscall.O_RDONLY))
 	}

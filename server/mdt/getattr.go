@@ -48,6 +48,7 @@ func (q *request) lookup() error {
 			want = 0 // A name that moves this fast is not worth a lock.
 			continue
 		}
+		prepareLocalOpen(q, m.DataRoom)
 		r := q.entryReply(&q.child)
 		r.Locks = q.grants.list()
 		q.c.Reply = r

@@ -1,6 +1,7 @@
 package mdt
 
 import (
+	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -28,6 +29,33 @@ func (g *guard) localOpens() wire.LocalOpens {
 func (g *guard) mayHaveOpenedLocally(n *record.Inode) bool {
 	const readByOthers = 0o004
 	return g.localOpens() != wire.LocalOpensNever && (n.UID != 0 || n.Mode&readByOthers != 0)
+}
+
+// prepareLocalOpen adds DOM and the bytes of q.child to the reply to a lookup, if that is all which a local open of the file would lack.
+// room is the request's data_room. It waits for no lock.
+func prepareLocalOpen(q *request, room uint32) {
+	n := &q.child
+	if room == 0 || q.guard.localOpens() == wire.LocalOpensNever || n.FID.IsAlias() {
+		return
+	}
+	if !n.IsFile() || !n.SizeValid || n.Data().Size > int(room) || !n.AllOnMDT(&q.sizes.layout) {
+		return
+	}
+	reader := q.cred
+	reader.Uncheck() // The kernel has checked only the search of the directory.
+	if posix.MayOpen(&reader, n.Posix(), posix.ORdonly) != nil {
+		return
+	}
+	q.op.Locks.Reset()
+	q.op.Locks.Child(n.FID, ldlm.CW, ldlm.Open, false)
+	// The lookup has read the inode without OPEN, so a write may have come between.
+	if !q.op.Locks.Try(q.ctx()) || q.op.Txn.Get(n.FID, &q.other) != nil || q.other.Own != n.Own {
+		return
+	}
+	q.grants.grantData(n, &wirepb.LockWant{TryBits: uint32(ldlm.DOM)}, posix.ORdonly)
+	if q.grants.dataGranted {
+		_ = q.sendData(n, 0, int(room)) // The application's read meets the damage.
+	}
 }
 
 // registerOpens serves REGISTER_OPENS. It takes no lock, since an operation that holds OPEN may be waiting for the sender. None is needed:
