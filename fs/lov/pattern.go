@@ -29,10 +29,7 @@ type Reader struct {
 	mu sync.Mutex
 	// streams is nil before the second read, which most files never get. The one read last comes first. guarded by mu
 	streams *[streamsMax]stream
-	last    extent.Extent // guarded by mu
-	// stride is the distance from the last read but one to the last, and strided counts how often it has been the same. guarded by mu
-	stride  uint64
-	strided int
+	strides strides // guarded by mu
 	// reads counts all reads. guarded by mu
 	reads int
 }
@@ -57,9 +54,9 @@ type aheadPlan struct {
 	// window is to be read in pieces that end at multiples of piece.
 	window extent.Extent
 	piece  uint64
-	// strides reads of the same size are expected, each stride bytes behind the one before.
-	strides int
-	stride  uint64
+	// The records of strides up to this one are to be read, behind those that were started.
+	strides    strides
+	lastRecord uint64
 	// streamBytes is stream.bytes of the read's stream.
 	streamBytes uint64
 	consecutive bool
@@ -123,8 +120,8 @@ func (s *stream) advance(window uint64) (next extent.Extent, piece uint64) {
 func (r *Reader) next(read extent.Extent, paged bool, perFile uint64) (plan aheadPlan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	last := r.last
-	r.last = read
+	last := r.strides.last
+	r.strides.add(read, paged)
 	if last.Empty() {
 		return aheadPlan{streamBytes: read.Len()}
 	}
@@ -138,20 +135,22 @@ func (r *Reader) next(read extent.Extent, paged bool, perFile uint64) (plan ahea
 	plan.consecutive = s.reads > 1
 	if plan.consecutive {
 		plan.window, plan.piece = s.advance(min(s.window(paged), perFile/r.liveStreamsLocked()))
+		r.strides = strides{first: read.Start, last: read}
+		return plan
 	}
-	stride := read.Start - last.Start
-	if plan.consecutive || read.Start <= last.Start || stride != r.stride || stride <= read.Len() {
-		r.strided = 0
-	} else {
-		r.strided++
-		plan.consecutive = true
-	}
-	r.stride = stride
-	if r.strided >= aheadAfter && read.Len() <= strideReadMax {
-		plan.stride = stride
-		plan.strides = int(min(aheadStrides, perFile/read.Len()))
-	}
+	plan.consecutive = r.strides.steps > 1
+	plan.strides = r.strides
+	plan.lastRecord = r.strides.window(perFile)
+	// Each record is started once. A later estimate of it would differ by a page, which would take a request of its own.
+	r.strides.started = max(r.strides.started, plan.lastRecord)
 	return plan
+}
+
+// retryRecords notes that only so many of the planned records were started.
+func (r *Reader) retryRecords(started uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.strides.started = min(r.strides.started, started)
 }
 
 // liveStreamsLocked counts the streams that share the file's limit: those that have gone on lately.

@@ -73,13 +73,18 @@ func (v *view) readAhead(e extent.Extent, h *How) (keepLimit int64) {
 	if h.Keep && (size <= uint64(limits.Max) || isSmallRead) {
 		keepLimit = limits.Max
 	}
-	ask := osc.AheadAsk{Limit: limits.Max, Keep: keepLimit > 0, Strided: ahead.strides > 0}
+	ask := osc.AheadAsk{Limit: limits.Max, Keep: keepLimit > 0}
 	if _, single := v.singleChunk(e.Start, e.Len()); ask.Keep && single == nil { // readOne keeps what it reads by itself.
-		v.startReads(e, osc.AheadAsk{Limit: limits.Max, Keep: true}, false)
+		v.startReads(e, ask, false)
 	}
-	for i := range uint64(ahead.strides) {
-		start := e.Start + (i+1)*ahead.stride
-		v.startReads(extent.Extent{Start: start, End: min(start+e.Len(), fileEnd)}, ask, false)
+	// An estimated record has a page that nobody may read. Only a kept run gives way to others before all of it was read.
+	strided := osc.AheadAsk{Limit: limits.Max, Keep: ask.Keep || ahead.strides.uneven, Strided: true}
+	for started := ahead.strides.started; started < ahead.lastRecord; started++ {
+		record := ahead.strides.record(started + 1)
+		if !v.startReads(extent.Extent{Start: record.Start, End: min(record.End, fileEnd)}, strided, false) {
+			r.retryRecords(started)
+			break
+		}
 	}
 	for start := ahead.window.Start; start < min(ahead.window.End, fileEnd); {
 		end := min((start/ahead.piece+1)*ahead.piece, fileEnd)
