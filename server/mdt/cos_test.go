@@ -227,6 +227,7 @@ func TestSharingForcesCommit(t *testing.T) {
 		{"link of what another made", create, func(s *sharers) error { return s.link(s.b, s.named(s.d, "new"), s.e, "x") }, true},
 		{"link into a folder that another made", mkdir, func(s *sharers) error { return s.link(s.b, s.f, s.named(s.d, "n"), "x") }, true},
 		{"link to a name that another took away", unlink, func(s *sharers) error { return s.link(s.b, s.g, s.d, "f") }, true},
+		{"unlink of what another made", create, func(s *sharers) error { return s.unlink(s.b, s.d, "new") }, true},
 		{"unlink of what another changed", chmodF, func(s *sharers) error { return s.unlink(s.b, s.d, "f") }, true},
 		{"unlink in a folder that another changed", chmodD, func(s *sharers) error { return s.unlink(s.b, s.d, "f") }, true},
 		{"rmdir of what another made", mkdir, func(s *sharers) error { return s.rmdir(s.b, s.d, "n") }, true},
@@ -282,7 +283,6 @@ func TestIndependentOperationsForceNothing(t *testing.T) {
 	runSharing(t, "1", []sharingCase{
 		{"create in one folder", create, func(s *sharers) error { return s.create(s.b, s.d, "other") }, false},
 		{"mkdir in one folder", func(s *sharers) error { return s.mkdir(s.a, s.d, "n") }, func(s *sharers) error { return s.mkdir(s.b, s.d, "o") }, false},
-		{"unlink of what another made", create, func(s *sharers) error { return s.unlink(s.b, s.d, "new") }, false},
 		{"unlink in a folder that another fills", create, func(s *sharers) error { return s.unlink(s.b, s.d, "f") }, false},
 		{"create beside a name that another took away", func(s *sharers) error { return s.unlink(s.a, s.d, "f") },
 			func(s *sharers) error { return s.create(s.b, s.d, "other") }, false},

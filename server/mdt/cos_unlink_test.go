@@ -20,10 +20,18 @@ func TestUnlinkOutlivesTheFilesMaker(t *testing.T) {
 		makeFile func(l *losing) fid.FID
 		waits    bool
 	}{
-		"new":             {makeFile: func(l *losing) fid.FID { return l.a.must(fid.Root, "f", reg|0o644) }},
 		"new and written": {makeFile: func(l *losing) fid.FID { return l.a.closedSmall("f", 3) }},
 		"new and open": {makeFile: func(l *losing) fid.FID {
 			f, _ := l.a.small("f", smallEnd)
+			got(l.a.bring(dataOf(f, bytesAt(0, 3, 'x'))))(l.t)
+			return f
+		}},
+		"new, and its reply may be lost": {waits: true, makeFile: func(l *losing) fid.FID { return l.a.must(fid.Root, "f", reg|0o644) }},
+		"renamed and then written": {waits: true, makeFile: func(l *losing) fid.FID {
+			f, _ := l.a.small("old", smallEnd)
+			l.c.commit()
+			got(l.a.rename(root, fid.Root, "old", fid.Root, "f", 0))(l.t)
+			got(l.a.bring(dataOf(f, bytesAt(0, 3, 'x'))))(l.t)
 			return f
 		}},
 		"renamed": {waits: true, makeFile: func(l *losing) fid.FID {
@@ -33,13 +41,13 @@ func TestUnlinkOutlivesTheFilesMaker(t *testing.T) {
 		}},
 		"new and renamed over an older file": {waits: true, makeFile: func(l *losing) fid.FID {
 			stored(l, "f")
-			f := l.a.must(fid.Root, "new", reg|0o644)
+			f := l.a.closedSmall("new", 3)
 			got(l.a.rename(root, fid.Root, "new", fid.Root, "f", 0))(l.t)
 			return f
 		}},
 		"new and exchanged": {waits: true, makeFile: func(l *losing) fid.FID {
 			stored(l, "f")
-			f := l.a.must(fid.Root, "new", reg|0o644)
+			f := l.a.closedSmall("new", 3)
 			got(l.a.rename(root, fid.Root, "f", fid.Root, "new", mdd.RenameExchange))(l.t)
 			return f
 		}},
@@ -52,7 +60,7 @@ func TestUnlinkOutlivesTheFilesMaker(t *testing.T) {
 		"new after a removal": {waits: true, makeFile: func(l *losing) fid.FID {
 			stored(l, "f")
 			got(l.a.unlink(root, fid.Root, "f", false))(l.t)
-			return l.a.must(fid.Root, "f", reg|0o644)
+			return l.a.closedSmall("f", 3)
 		}},
 		"no longer immutable": {waits: true, makeFile: func(l *losing) fid.FID {
 			f := stored(l, "f")

@@ -48,7 +48,7 @@ type Dependencies struct {
 
 	// list is what the operation has declared since it took its locks.
 	list []record.Stamp
-	// dispensable counts the last of list, whose changes the operation can do without.
+	// dispensable is how many stamps at the end of list are of changes that the operation can do without.
 	dispensable int
 	// The newest uncommitted changes of other clients: beyond among what the operation rests on besides list, above
 	// among the directories that a rename has walked, and shown among what the operation has read for its caller.

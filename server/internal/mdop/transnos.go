@@ -7,7 +7,7 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// LastChanges has, for each file, the transno of its newest change of a kind that leaves no stamp in the record. Files
+// LastChanges has, for each file, the transno of its newest change of a kind that the record's stamp does not tell. Files
 // share slots, so the result may be too high: somebody then waits for a commit needlessly. The zero value is empty.
 type LastChanges [1 << 14]atomic.Uint64
 

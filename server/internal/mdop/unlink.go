@@ -20,7 +20,7 @@ type Unlink struct {
 	// Rmdir says that the name must be a directory's. Otherwise it must not.
 	Rmdir bool
 	// UncommittedFile is the file, if the unlink has not waited for the commit of another client's create or writes of it.
-	// PrepareUnlink sets it in a first run. For a replay the caller sets it to the same.
+	// PrepareUnlink sets it in a first run. For a replay the caller sets it to what the first run has found.
 	UncommittedFile fid.FID
 
 	// Dir is the parent, and Inode what the name leads to.
@@ -74,7 +74,9 @@ func (d *Dependencies) sparesCommit(u *Unlink) bool {
 	isAltered := s.altered.Newest(u.Inode.FID) > committed
 	// After a lost removal the name would lead to an older file.
 	followsRemoval := s.removed.find(removalKey(u.Parent, u.entry.Cookie), committed).Transno != 0
-	return !isAltered && !followsRemoval
+	// A client without the reply to its create sends that again, after the replay of this unlink. A later write proves that it has the reply.
+	mayBeResent := u.Inode.Own.Transno <= u.entry.Stamp.Transno
+	return !isAltered && !followsRemoval && !mayBeResent
 }
 
 // ApplyUnlink adds a prepared unlink to the transaction. An inode that loses its last name becomes an orphan if it is
