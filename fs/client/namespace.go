@@ -67,7 +67,7 @@ func (c *Client) askEntry(ctx context.Context, who *mdc.Caller, parent fid.FID, 
 		return false, err
 	}
 	c.meta.Keep(&k, e, at)
-	if e.DataLock != 0 {
+	if e.DataLock != 0 || len(e.Bytes) > 0 { // The mount may have had the lock before, under another name.
 		c.lookupData.fetched()
 		c.heads.OpenedAhead(e, c.openAhead.limit())
 		c.mdts.Of(parent).MDC.SettleData(e) // Whoever has DOM pinned must wait for no other lock.

@@ -38,7 +38,8 @@ func prepareLocalOpen(q *request, room uint32) {
 	if room == 0 || q.guard.localOpens() == wire.LocalOpensNever || n.FID.IsAlias() {
 		return
 	}
-	if !n.IsFile() || !n.SizeValid || n.Data().Size > int(room) || !n.AllOnMDT(&q.sizes.layout) {
+	hasLock := len(q.grants.granted) > 0 && ldlm.Bits(q.grants.msg.grant.Bits) == grantable
+	if !hasLock || !n.IsFile() || !n.SizeValid || n.Data().Size > int(room) || !n.AllOnMDT(&q.sizes.layout) {
 		return
 	}
 	reader := q.cred
@@ -54,7 +55,7 @@ func prepareLocalOpen(q *request, room uint32) {
 	}
 	q.grants.grantData(n, &wirepb.LockWant{TryBits: uint32(ldlm.DOM)}, posix.ORdonly)
 	if q.grants.dataGranted {
-		_ = q.sendData(n, 0, int(room)) // The application's read meets the damage.
+		_ = q.sendData(n, 0, int(room)) // Without bytes the client reads them later, and gets the error then.
 	}
 }
 
