@@ -79,7 +79,7 @@ func (h *Healer) mayHave(f fid.FID, object layout.Stripe) bool {
 }
 
 // dismissUnread has the OST take a file off its list, if nobody reads the damage: it is in a shard that the layout has given up, or only in
-// versions that nobody can read. It leaves other files with copies to their repair, and so to recheckAfterRepair.
+// versions that nobody can read. Other files with copies are repaired first: see recheckAfterRepair.
 func (l *link) dismissUnread(f fid.FID) {
 	file, err := l.h.o.Files.File(f)
 	if err != nil {

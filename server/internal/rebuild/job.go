@@ -221,7 +221,7 @@ func (j *job) choose(x situation, p plan, now time.Time) (_ lane, due time.Time)
 			}
 			at = later(at, j.quiet.Add(settleAfter))
 		}
-		if s < stepThaw && x.toThaw() != nil { // A writer waits for this step too, and its own lane may have all files of an OST.
+		if s < stepThaw && x.toThaw() != nil { // The writer waits for this step too, which must not queue behind those of other files.
 			to = laneThaw
 		}
 		if !at.After(now) {

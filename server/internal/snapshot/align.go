@@ -34,7 +34,8 @@ func (a *attempt) alignUnlessOSTReturns(ctx context.Context, cut *rebuild.Cut, f
 	return fmt.Errorf("%s %w", returned.Name(), errReturned)
 }
 
-// awaitReturn waits for an absent OST that the next attempt would include. It returns nil when ctx ends.
+// awaitReturn waits for an absent OST that the next attempt would include, although ending this one counts as a failure of that OST.
+// It returns nil when ctx ends.
 func (a *attempt) awaitReturn(ctx context.Context) *osp.OSP {
 	for sleep(ctx, downEvery) == nil {
 		for _, o := range a.absent {
