@@ -1,6 +1,10 @@
 package client
 
-import "github.com/strakefs/strake/fs/internal/metacache"
+import (
+	"time"
+
+	"github.com/strakefs/strake/fs/internal/metacache"
+)
 
 // closeState says how far the write-back after the last close of a written file has come (retire.go).
 //
@@ -23,6 +27,8 @@ type closing struct {
 	next metacache.NextUse
 	// handle is the one that the report closes, 0 for none.
 	handle uint64
+	// expired is the longest slice that has not been enough for a round.
+	expired time.Duration
 }
 
 func (c *closing) retiring() bool { return c.state != closeNone }
@@ -46,5 +52,6 @@ func (c *closing) end() (handle uint64) {
 	handle = c.handle
 	c.state = closeNone
 	c.handle = 0
+	c.expired = 0
 	return handle
 }

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -28,6 +30,14 @@ const (
 const (
 	freshSlice = 10 * time.Millisecond
 	lateSlice  = 100 * time.Millisecond
+)
+
+// A request for a size or a layout ends with its slice, so it would never succeed where replies take longer, as under a rate limit.
+// While a file's targets are up, its slice therefore grows by sliceGrowth with each round, up to longestSlice. At most patientWorkers wait so long.
+const (
+	sliceGrowth    = 4
+	longestSlice   = time.Minute
+	patientWorkers = retireWorkers / 2
 )
 
 // fifo is a queue whose memory is used again when it is empty.
@@ -63,9 +73,14 @@ type retirement struct {
 	busy    int
 	stopped bool // guarded by mu
 	workers sync.WaitGroup
+	// patient counts the workers whose slice is longer than lateSlice.
+	patient *semaphore.Weighted
 }
 
-func (r *retirement) init() { r.work = sync.NewCond(&r.mu) }
+func (r *retirement) init() {
+	r.work = sync.NewCond(&r.mu)
+	r.patient = semaphore.NewWeighted(patientWorkers)
+}
 
 // add hands a file over. It never waits: closing must not wait for an OST.
 func (r *retirement) add(in *inode) {
@@ -199,8 +214,21 @@ func (c *Client) retireLoop(lateFirst bool) {
 		if in == nil {
 			return
 		}
-		c.retire.done(in, c.retireOne(in, slice))
+		c.retire.done(in, c.retireRound(in, slice))
 	}
+}
+
+// retireRound is retireOne, for longer than slice if the file's earlier rounds have been too short.
+func (c *Client) retireRound(in *inode, slice time.Duration) (again bool) {
+	in.mu.Lock()
+	file, longer := in.file, min(sliceGrowth*in.closing.expired, longestSlice)
+	in.mu.Unlock()
+	targetsAreUp := func() bool { return in.mdt.Connected() && file.Reachable() }
+	if longer > slice && targetsAreUp() && c.retire.patient.TryAcquire(1) {
+		defer c.retire.patient.Release(1)
+		slice = longer
+	}
+	return c.retireOne(in, slice)
 }
 
 // retireOne writes a file back after its last close and reports that this mount is no writer of it any more, unless it
@@ -228,7 +256,7 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 	var sized *lov.Sizes
 	if err == nil && file != nil && !gone && !knew {
 		// Others write the file too, so the OSTs say how long it is; the MDT believes the longest of the last reports.
-		ctx, cancel := context.WithTimeout(c.ctx, lateSlice)
+		ctx, cancel := context.WithTimeout(c.ctx, max(slice, lateSlice))
 		var seen lov.Sizes
 		if seen, sizeErr = file.Glimpse(ctx); sizeErr != nil {
 			err = ctx.Err()
@@ -245,6 +273,9 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 		}
 	}
 	if c.ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.closing.expired = max(in.closing.expired, slice)
 		return true
 	}
 	if sizeErr != nil && c.ctx.Err() == nil {

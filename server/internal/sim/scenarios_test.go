@@ -79,6 +79,7 @@ func scenarios() map[string]scenario {
 		"space of snapshots is known for each target":    {hosts: 3, run: (*run).fillBesideSnapshots},
 		"new OST serves the snapshot that is left":       {hosts: 3, run: (*run).restoreOlderSnapshotOnNewOSTs},
 		"consumer outlives its producer and the MDS":     {hosts: 3, run: (*run).loseProducerWithMDS},
+		"close is reported although replies are slow":    {hosts: 3, run: (*run).closeUnderRateLimit},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
