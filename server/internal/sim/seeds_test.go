@@ -34,7 +34,7 @@ const (
 )
 
 // shortSeeds run under -short. They are chosen for many kinds of steps.
-func shortSeeds() []uint64 { return []uint64{124, 1232, 2257} }
+func shortSeeds() []uint64 { return []uint64{810113, 820003, 820029} }
 
 // TestSeeds runs seeds, each in a process of its own.
 func TestSeeds(t *testing.T) {
