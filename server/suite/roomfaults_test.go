@@ -40,6 +40,7 @@ func (f roomFault) runRecovery() {
 func (r *machineRoom) kinds() []faultKind {
 	return append(r.diskKinds(),
 		faultKind{name: "kill", begin: r.killHost, overlaps: true},
+		faultKind{name: "outage", begin: r.keepHostDown},
 		faultKind{name: "stop", begin: r.stopHost},
 		faultKind{name: "maintenance", begin: r.maintainHosts},
 		faultKind{name: "keys", begin: r.replaceKeys},
@@ -62,6 +63,17 @@ func (r *machineRoom) kinds() []faultKind {
 func (r *machineRoom) killHost(h *roomHost) roomFault {
 	h.kill(r.t)
 	return roomFault{parts: h.parts(), end: func() { h.again(r.t) }}
+}
+
+// keepHostDown kills a host for longer than an application may pause. The other faults end as soon as the load goes on, which hides a
+// rare call that waits for the host's return.
+func (r *machineRoom) keepHostDown(h *roomHost) roomFault {
+	h.kill(r.t)
+	return roomFault{parts: h.parts(), end: func() {
+		time.Sleep(2 * pauseLimit)
+		r.load.goesOn()
+		h.again(r.t)
+	}}
 }
 
 func (r *machineRoom) stopHost(h *roomHost) roomFault {
