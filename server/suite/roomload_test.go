@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -60,6 +61,8 @@ func (l *roomLoad) startAll() (stop func()) {
 			}
 		})
 	}
+	clients := slices.DeleteFunc(slices.Clone(l.nodes), func(n *node) bool { return !slices.Contains(l.at, n.mnt) })
+	l.wait.Go(func() { l.watchCalls(clients, &over) })
 	l.wait.Go(func() { l.runCoded(&over) })
 	l.wait.Go(func() {
 		for round := 0; !over.Load(); round++ {
