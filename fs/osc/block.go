@@ -152,7 +152,7 @@ func (bl *block) lookup(pos, end uint64) ([]byte, uint64) {
 	}
 	for i := len(bl.writes) - 1; i >= 0; i-- {
 		w := bl.writes[i]
-		if w.end <= pos || w.start >= end {
+		if w.end <= pos || w.start >= end || w.tentative() {
 			continue
 		}
 		p := w.pages[find(w.pages, pos)]

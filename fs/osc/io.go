@@ -233,7 +233,7 @@ func (o *Object) submit(t *ticket, r rest) {
 // dirty data. When ctx ends it is kind Interrupted.
 //
 // Every byte is either copied from the cache while the mutex is held, or asked of the OST when the cache had nothing
-// unanswered there: then the OST has the newest. lock is the Handle of a Pin that covers bytes of it, or 0: the OST takes
+// accepted there: then the OST has the newest. lock is the Handle of a Pin that covers bytes of it, or 0: the OST takes
 // a lock of its own for as long as each request runs.
 // Precondition: if ctx can park (wakeup.ParkOf), the caller is the goroutine that serves its request.
 func (o *Object) Read(ctx context.Context, b []byte, off uint64, lock ldlm.Handle) error {

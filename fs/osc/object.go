@@ -116,14 +116,14 @@ func (o *Object) Dirty() int64 {
 }
 
 // DirtyEnd is behind the last byte that is dirty or unanswered, 0 when nothing is. DirtyEnd of another File's Object of the
-// same object is not in it.
+// same object is not in it, nor is a WriteThrough that has not returned.
 func (o *Object) DirtyEnd() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	end, _ := o.dirtyLocked()
-	for _, bl := range o.blocks { // This client's reads see its lockless writes at once.
+	for _, bl := range o.blocks { // This client's reads see its interrupted writes at once.
 		for _, w := range bl.writes {
-			if !w.dropped && w.locklessBytes > 0 {
+			if !w.dropped && w.ticket != nil && !w.tentative() {
 				end = max(end, w.end)
 			}
 		}

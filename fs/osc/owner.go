@@ -187,15 +187,15 @@ func (o *Object) lose(e extent.Extent) {
 	}
 }
 
-// dirtyLocked gives the end of what is dirty or unanswered, 0 for nothing, and its newest time. It leaves out lockless writes. Such a write may
-// still be waiting at the OST for a reader's lock, and with its end as the size that reader would get zeros in place of its bytes.
+// dirtyLocked gives the end of what is dirty or unanswered, 0 for nothing, and its newest time. It leaves out writes that go through, which the
+// OST counts once it has carried them out. It may still refuse one, and a lockless one may be waiting for a reader's lock.
 func (o *Object) dirtyLocked() (end uint64, mtime attr.Time) {
 	for _, bl := range o.blocks {
 		if n := len(bl.dirty); n > 0 {
 			end, mtime = max(end, bl.dirty[n-1].end), mtime.Later(bl.mtime)
 		}
 		for _, w := range bl.writes {
-			if !w.dropped && w.locklessBytes == 0 {
+			if !w.dropped && w.ticket == nil {
 				end, mtime = max(end, w.end), mtime.Later(w.mtime)
 			}
 		}

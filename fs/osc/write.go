@@ -170,6 +170,9 @@ func (o *Object) queueLocked(bl *block, w *write) {
 // wait before they have a lock (AwaitKilled).
 func (w *write) lockless() bool { return w.lock == 0 && w.ticket != nil && w.obj.osc.locks != nil }
 
+// tentative reports whether a write's call is waiting to hear if the OST takes it. Neither reads nor sizes may show it before.
+func (w *write) tentative() bool { return w.ticket != nil && !w.ticket.abandoned }
+
 // killed reports whether the call of a lockless write was interrupted.
 func (w *write) killed() bool { return w.lockless() && w.ticket.abandoned }
 
