@@ -138,6 +138,8 @@ type exchange struct {
 	limit time.Time
 	// route is its bulk connection, from the sending until the reply.
 	route route
+	// on is where it was sent, nil unless its reply is awaited.
+	on *links
 }
 
 // errEvicted ends the requests that were in flight when this client was evicted: nobody knows whether they happened.
@@ -146,7 +148,7 @@ var errEvicted error = &status.Error{Kind: status.IO, Text: "rpc: this client wa
 // run sends until there is an answer, and gives the flight back.
 func (x *exchange) run(ctx context.Context) error {
 	for {
-		ls, err := x.send(ctx)
+		ls, err := x.sendOnce(ctx)
 		if err != nil {
 			x.leave(ctx, err)
 			return err
@@ -158,6 +160,7 @@ func (x *exchange) run(ctx context.Context) error {
 		}
 		select {
 		case <-x.f.done:
+			x.on = nil
 			x.endRoute(ls, x.f.state == flightReplied)
 		case <-ended:
 			x.endRoute(ls, false)
@@ -176,8 +179,12 @@ func (x *exchange) run(ctx context.Context) error {
 	}
 }
 
-// leave gives the flight up without a reply, and sets Request.InFlight where that is due.
+// leave gives the flight up without a reply, and sets Request.InFlight where that is due. A resumable request keeps its flight.
 func (x *exchange) leave(ctx context.Context, why error) {
+	if x.r.resumable && isEndOf(ctx, why) {
+		x.r.suspended = new(*x)
+		return
+	}
 	if x.r.Covered != nil && ctx.Err() != nil {
 		x.r.InFlight = x.i.table.watch(x.f)
 	}

@@ -60,4 +60,8 @@ type Request struct {
 	LastCommitted wire.Transno
 	// Instance is the start of the target that answered. The import may be connected to a later one when Do returns.
 	Instance uint64
+
+	// resumable is set during DoResumable, and suspended when that has left the request with a slot.
+	resumable bool
+	suspended *exchange
 }
