@@ -36,6 +36,8 @@ type Options struct {
 	NoDirAtime bool
 	// WriteBack defers changes in directories that this mount has made.
 	WriteBack bool
+	// UntilClose limits WriteBack to files that are open.
+	UntilClose bool
 	// MaxEagerOSTs is the first value of the parameter max_eager_osts; nil is the default.
 	MaxEagerOSTs *int
 	// MaxReadAhead bounds the bytes that are read ahead of one open file; nil leaves that to the parameters.
@@ -101,7 +103,7 @@ func (o *Options) sessionOptions(name string) session.Options {
 	return session.Options{
 		Network: o.Network, MGS: o.MGS, FSName: o.FSName, Name: name, PID: o.PID, Number: o.Number, Version: o.Version,
 		ReadOnly: o.Kernel.ReadOnly, Sync: o.Kernel.Sync, DirSync: o.Kernel.DirSync,
-		Atime: o.Atime, NoDirAtime: o.NoDirAtime, LargeTables: o.LargeTables, WriteBack: o.WriteBack,
+		Atime: o.Atime, NoDirAtime: o.NoDirAtime, LargeTables: o.LargeTables, WriteBack: o.WriteBack, UntilClose: o.UntilClose,
 		Timeout: o.Timeout, RetryLimit: o.RetryLimit, SavePath: o.SavePath, MaxEagerOSTs: o.MaxEagerOSTs, MaxReadAhead: o.MaxReadAhead,
 		Cache: o.Cache, Budget: o.Budget, Answer: o.Answer, Log: o.Log, Stats: o.Stats,
 	}
@@ -185,7 +187,7 @@ func (m *Mount) Stop(ctx context.Context, guard mountpoint.Guard) error {
 // Drain begins the stop of a mount with write-back: it ends the kernel's side, and waits until all its changes are on the servers' disks, however
 // long that takes. Stop must follow, and reports what has failed.
 func (m *Mount) Drain(guard mountpoint.Guard) {
-	if m.session.Files().Cache != nil {
+	if m.session.Files().Cache.OutlivesClose() {
 		_ = m.stopKernel(context.Background(), guard)
 		m.session.Drain()
 	}

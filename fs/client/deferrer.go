@@ -172,6 +172,13 @@ func (h *Handle) openedBy(who *mdc.Caller) {
 	h.in.file.SetGroup(who.GID)
 }
 
+// Inherited is Handle.Inherited for a file without a Handle. The arguments are threads; writer is 0 if several have written.
+func (c *Client) Inherited(closer, opener, writer uint32) bool {
+	var writers writerThreads
+	writers.add(writer)
+	return !writers.includes(processesOf(c.kernel.Load()), closer, opener)
+}
+
 // UpdateAttr brings the size, blocks and times in a up to date with this mount's writes.
 func (h *Handle) UpdateAttr(a *attr.Attr) { h.in.complete(a) }
 

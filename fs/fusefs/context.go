@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/internal/fair"
 	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/writeback"
 )
 
 // requestContext is a request's context, without an allocation. It ends when the kernel has interrupted the request and
@@ -29,6 +30,8 @@ type requestContext struct {
 	mapped atomic.Bool
 	// closes is the file of a FLUSH, and fills that of a READ into the page cache. Both are nil for other requests: see endUninterruptible.
 	closes, fills atomic.Pointer[client.Handle]
+	// sends takes the place of closes while write-back has the file.
+	sends atomic.Pointer[writeback.Cache]
 	// ended is closed by the watcher; a context whose channel was closed is not used again.
 	ended      chan struct{}
 	prev, next *requestContext
@@ -162,20 +165,21 @@ func (w *watcher) endUninterruptible(now time.Time) {
 		since         time.Time
 		pid           uint32
 		closes, fills *client.Handle
+		sends         *writeback.Cache
 		spare         bool
 	}
 	var late []waiting
 	w.mu.Lock()
 	for c := w.head.next; c != &w.head; c = c.next {
-		r := waiting{c: c, since: c.since, pid: c.pid, closes: c.closes.Load(), fills: c.fills.Load(), spare: c.spare.Load()}
-		if (r.closes != nil || r.fills != nil) && now.Sub(c.since) >= watchEvery {
+		r := waiting{c: c, since: c.since, pid: c.pid, closes: c.closes.Load(), fills: c.fills.Load(), sends: c.sends.Load(), spare: c.spare.Load()}
+		if (r.closes != nil || r.fills != nil || r.sends != nil) && now.Sub(c.since) >= watchEvery {
 			late = append(late, r)
 		}
 	}
 	w.mu.Unlock()
 	for _, r := range late {
 		ends := false
-		if r.closes != nil && !r.closes.Reachable() {
+		if (r.closes != nil && !r.closes.Reachable()) || (r.sends != nil && !r.sends.Reachable()) {
 			ends = w.proc.Exiting(r.pid)
 		} else if r.fills != nil && !r.fills.Reachable() {
 			dying, _ := w.proc.Dying(r.pid)
@@ -274,6 +278,9 @@ func (w *watcher) free(c *requestContext) {
 	}
 	if c.fills.Load() != nil {
 		c.fills.Store(nil)
+	}
+	if c.sends.Load() != nil {
+		c.sends.Store(nil)
 	}
 	if c.tally != nil {
 		c.tally.Since(c.since)

@@ -87,7 +87,7 @@ func (f *FS) writeFile(ctx *requestContext, file writeback.File, in *fuse.WriteI
 	ordinary := func(h *client.Handle) (int, error) { return f.write(ctx, h, in, data) }
 	switch plain := in.WriteFlags&fuse.WRITE_CACHE == 0 && in.Flags&(syscall.O_DIRECT|syscall.O_DSYNC) == 0; {
 	case plain && len(data) == 1:
-		return file.Write(ctx, data[0], in.Offset, ordinary)
+		return file.Write(ctx, data[0], in.Offset, in.Pid, ordinary)
 	case plain:
 		return file.WriteUncached(ctx, in.Offset, uint64(in.Size), ordinary)
 	}
@@ -129,6 +129,9 @@ func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	}
 	ctx := f.begin(cancel, in.Pid, opFlush)
 	defer f.requests.free(ctx)
+	if file.Ordinary() == nil {
+		ctx.sends.Store(f.c.Cache)
+	}
 	err := file.Flush(ctx, in.Pid, func(h *client.Handle) error {
 		ctx.closes.Store(h)
 		f.cache.Pages.AwaitRefused(ctx, in.NodeId)

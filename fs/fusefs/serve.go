@@ -103,7 +103,7 @@ func answersMuch(h *fuse.InHeader) bool {
 func makeServer(fd int, fs fuse.RawFileSystem, o *MountOptions) *server {
 	s := &server{fd: fd, fs: fs, protocol: fuse.NewProtocolServer(fs, serverOptions(o)), log: o.Log}
 	s.turns.init(s.work, s.hasRequest, o.Spinners)
-	if o.WriteBack != nil { // Its requests seldom wait for a server, so one reader is the limit for several tasks.
+	if o.WriteBack.Unwrap().OutlivesClose() { // Its requests seldom wait for a server, so one reader is the limit for several tasks.
 		s.turns.most = max(s.turns.most, 2)
 	}
 	s.large.New = func() any { return new([largeBytes]byte) }

@@ -44,6 +44,8 @@ type Options struct {
 	LargeTables             bool
 	// WriteBack defers changes in directories that this session has made.
 	WriteBack bool
+	// UntilClose limits WriteBack to files that are open.
+	UntilClose bool
 	// MaxEagerOSTs is the first value of max_eager_osts; nil is the default.
 	MaxEagerOSTs *int
 	// MaxReadAhead bounds the bytes that are read ahead of one open file; nil leaves that to the parameters.
@@ -181,7 +183,7 @@ func (s *Session) newWriteBack() *writeback.Cache {
 		return nil
 	}
 	return writeback.New(writeback.Options{
-		Client: s.client, Import: s.mdt.imp, Locks: s.mdt.locks, Trusted: s.mdt.trusts, Timeout: s.o.RetryLimit,
+		Client: s.client, Import: s.mdt.imp, Locks: s.mdt.locks, Trusted: s.mdt.trusts, Timeout: s.o.RetryLimit, UntilClose: s.o.UntilClose,
 		SeqTicket: s.mdt.mdc.SeqTicket, Log: s.o.Log, Stats: s.o.Stats, StatsPrefix: s.StatsPrefix(),
 	})
 }

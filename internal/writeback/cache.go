@@ -29,6 +29,8 @@ type Options struct {
 	Trusted func() bool
 	// SeqTicket is mdc.MDC.SeqTicket. It may be nil.
 	SeqTicket func(seq fid.Seq, older uint64) uint64
+	// UntilClose defers only what is done to an open file, and only until its close. Every other call waits for the MDT's reply.
+	UntilClose bool
 	// Timeout bounds a call's wait for the MDT; 0 is for ever. What has been deferred is never given up.
 	Timeout time.Duration
 	Log     *slog.Logger
@@ -63,6 +65,7 @@ type Cache struct {
 	progress   handover.Cond
 	tree       tree       // guarded by mu
 	log        log        // guarded by mu
+	sender     sender     // guarded by mu
 	rights     rights     // guarded by mu
 	losses     losses     // guarded by mu
 	kept       keptData   // guarded by mu
@@ -77,6 +80,7 @@ type Cache struct {
 // New starts a cache in front of o.Client, which must not have been used yet. Close stops it.
 func New(o Options) *Cache {
 	c := &Cache{o: o, wake: make(chan struct{}, 1), tree: newTree()}
+	c.log.untilClose = o.UntilClose
 	c.life, c.cancel = context.WithCancel(context.Background())
 	c.rights = rights{tickets: map[fid.Seq]uint64{}, terms: map[termsKey]*terms{}, making: map[uint64]bool{}}
 	c.register(cmp.Or(o.Stats, stats.NewRegistry()), o.StatsPrefix+"writeback_")

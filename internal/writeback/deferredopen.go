@@ -31,6 +31,10 @@ type deferredOpen struct {
 
 	// created numbers the change that has made the file with this open, 0 for none. guarded by c.mu
 	created uint64
+	// owed numbers the newest change for which a close waits under Options.UntilClose. guarded by c.mu
+	owed uint64
+	// writer is the thread besides the opener that has written: the opener if there is none, and 0 if there are several. guarded by c.mu
+	writer uint32
 	// flushed says that close(2) was called, closed that the kernel has released the open. guarded by c.mu
 	flushed, closed bool
 	// unnamed is the handle of a large file's inode, until the release. writtenSinceClose says that it was written since the last close(2). guarded by c.mu
@@ -65,7 +69,7 @@ func (c *Cache) openLocked(n *inode, id fid.FID, who *mdc.Caller, flags uint32) 
 	// Such a handle goes past the page cache. It is write-only, since mayOpenLocked defers no other of these kinds, so nobody maps it.
 	direct := posix.Writes(flags) && (flags&syscall.O_APPEND != 0 || !who.Paged)
 	f := &deferredOpen{
-		c: c, n: n, id: id, who: *who,
+		c: c, n: n, id: id, who: *who, writer: who.PID,
 		flags: flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC), direct: direct,
 	}
 	n.files = append(n.files, f)
@@ -86,8 +90,8 @@ func (f *deferredOpen) read(ctx context.Context, b []byte, offset uint64) (count
 	return count, err
 }
 
-// write writes all of data at an offset.
-func (f *deferredOpen) write(ctx context.Context, data []byte, offset uint64) error {
+// write writes all of data at an offset, for a thread.
+func (f *deferredOpen) write(ctx context.Context, data []byte, offset uint64, thread uint32) error {
 	c := f.c
 	return c.change(ctx, f.id, func(n *inode, t *terms) error {
 		end := offset + uint64(len(data))
@@ -98,6 +102,7 @@ func (f *deferredOpen) write(ctx context.Context, data []byte, offset uint64) er
 			c.logLocked(t, &change{kind: wire.ChangeAppend, by: n.owner(), job: f.who.Job, n: n, offset: uint32(offset)})
 			n.appendTo = n.changed
 		}
+		f.wroteLocked(thread, n.appendTo)
 		blocks := (end + mdc.BlockSize - 1) / mdc.BlockSize * (mdc.BlockSize / 512)
 		ch, grown := c.log.at(n.appendTo), int(blocks-n.attr.Blocks)*512
 		n.data = append(n.data, data...)
@@ -109,10 +114,13 @@ func (f *deferredOpen) write(ctx context.Context, data []byte, offset uint64) er
 	})
 }
 
-// flush serves close(2) by a thread. It waits for nothing itself.
-func (f *deferredOpen) flush(thread uint32) error {
+// flush serves close(2) by a thread. It waits only under Options.UntilClose.
+func (f *deferredOpen) flush(ctx context.Context, thread uint32) error {
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
+	if f.c.o.UntilClose {
+		return f.flushNowLocked(ctx, thread)
+	}
 	f.flushed = true
 	if f.n.state == released {
 		return errNotDeferred

@@ -1,4 +1,5 @@
-// Package writeback is the metadata write-back cache of a mount with the option writeback. It stands between packages fusefs and client: it
+// Package writeback is the metadata write-back cache of a mount with the option writeback or writeback=close.
+// It stands between packages fusefs and client: it
 // answers calls about the inodes that it holds from memory, and sends their changes to the MDT in batches. docs/design.md has the reasons.
 //
 // Words:
@@ -23,6 +24,9 @@
 //
 // Invariant: the MDT has an allowance for every change in the log. A recall ends the terms here, those on their way included, before it sends the
 // log. The MDT ends the allowances at its reply, unless it has granted another since it sent the recall.
+//
+// Invariant: under Options.UntilClose a call returns before the MDT has its change only if a close is to follow that waits for it. Access
+// times, and the opens and closes that statistics and the changelog count, are sent later, as without this package.
 //
 // Invariant: a release waits for no request of an application.
 //

@@ -105,10 +105,10 @@ func (f File) Read(ctx context.Context, b []byte, offset uint64, ordinary func(*
 }
 
 // Write writes data at an offset, and returns the count of bytes. The Cache takes appends, as far as the file's bytes stay on the MDT. A write that
-// has to be durable, or that comes from a mapping, goes to the result of Handle instead.
-func (f File) Write(ctx context.Context, data []byte, offset uint64, ordinary func(*client.Handle) (int, error)) (int, error) {
+// has to be durable, or that comes from a mapping, goes to the result of Handle instead. thread is the caller's.
+func (f File) Write(ctx context.Context, data []byte, offset uint64, thread uint32, ordinary func(*client.Handle) (int, error)) (int, error) {
 	if f.Ordinary() == nil {
-		switch err := f.deferred.write(ctx, data, offset); err {
+		switch err := f.deferred.write(ctx, data, offset, thread); err {
 		case nil:
 			return len(data), nil
 		case errNotDeferred:
@@ -131,9 +131,9 @@ func (f File) WriteUncached(ctx context.Context, offset, size uint64, write func
 	return n, err
 }
 
-// Flush serves close(2). thread is the caller's. A file that stays deferred waits for nothing.
+// Flush serves close(2). thread is the caller's. A file that stays deferred waits only under Options.UntilClose.
 func (f File) Flush(ctx context.Context, thread uint32, ordinary func(*client.Handle) error) error {
-	return f.serve(ctx, func() error { return f.deferred.flush(thread) }, ordinary)
+	return f.serve(ctx, func() error { return f.deferred.flush(ctx, thread) }, ordinary)
 }
 
 // Fsync makes the file durable. A deferred file sends all that was deferred before, and stays deferred unless it is large.

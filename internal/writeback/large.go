@@ -79,7 +79,7 @@ func (f *deferredOpen) extend(ctx context.Context, offset, size uint64, write fu
 func (f *deferredOpen) mayBecomeLargeLocked() (after uint64, ok bool) {
 	c, n := f.c, f.n
 	dir := c.tree.inodes[n.at.dir]
-	if f.flags&syscall.O_ACCMODE != syscall.O_WRONLY || n.wasRead || c.neighbours.closeMustWait(time.Now()) {
+	if c.o.UntilClose || f.flags&syscall.O_ACCMODE != syscall.O_WRONLY || n.wasRead || c.neighbours.closeMustWait(time.Now()) {
 		return 0, false
 	}
 	if len(n.files) > 1 || n.large || dir == nil || !f.onlyCreatedLocked() || c.log.demanded >= f.created {

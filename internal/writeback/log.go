@@ -14,6 +14,8 @@ const (
 	// arrive within a second.
 	delay     = 500 * time.Millisecond
 	openDelay = 750 * time.Millisecond
+	// untilCloseDelay replaces both under Options.UntilClose. It leaves time to arrive within half a second.
+	untilCloseDelay = 400 * time.Millisecond
 	// batchBytes leaves room in a request's body for what a replay adds.
 	batchBytes = wire.BodyMax - 8<<10
 	// changeBytes is the most that a change and its caller take of a request besides their strings.
@@ -69,6 +71,16 @@ type log struct {
 	demanded, discarded uint64
 	// weight is that of all changes, and unsent the size of those behind sent.
 	weight, unsent int
+	// untilClose is Options.UntilClose.
+	untilClose bool
+}
+
+// isDue reports whether a change has reached one of the delays.
+func (l *log) isDue(c *change, delay time.Duration, now time.Time) bool {
+	if l.untilClose {
+		delay = untilCloseDelay
+	}
+	return now.Sub(c.time) >= delay
 }
 
 func (l *log) at(number uint64) *change { return &l.ring[number%uint64(len(l.ring))] }
@@ -106,7 +118,7 @@ func (l *log) dropContent(c *change) {
 // that a name arrives with its bytes.
 func (l *log) cut(now time.Time) uint64 {
 	end := l.sent
-	if end == l.last || l.demanded <= end && !l.fillsBatch() && now.Sub(l.at(end+1).time) < delay {
+	if end == l.last || l.demanded <= end && !l.fillsBatch() && !l.isDue(l.at(end+1), delay, now) {
 		return end
 	}
 	var layout []byte
@@ -119,7 +131,7 @@ func (l *log) cut(now time.Time) uint64 {
 		if c.blockers > 0 {
 			break
 		}
-		if size > batchBytes && end > l.sent || c.unfinished && l.demanded <= end && now.Sub(c.time) < openDelay {
+		if size > batchBytes && end > l.sent || c.unfinished && l.demanded <= end && !l.isDue(c, openDelay, now) {
 			break
 		}
 	}

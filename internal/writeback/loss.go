@@ -88,9 +88,13 @@ func (c *Cache) loseLocked(cause error, stored uint64) {
 		kind = status.IO
 	}
 	err := status.Errorf(kind, "writeback: deferred changes are lost: %s", cause.Error())
+	// Under UntilClose, each change without a reply has its own call or close to report it, and no other job gets the error.
+	unreported := !c.o.UntilClose || stored < c.log.acked
 	if c.log.last > max(stored, c.log.discarded) {
-		c.losses.count++
-		c.losses.last, c.losses.untold = err, true
+		if unreported {
+			c.losses.count++
+			c.losses.last, c.losses.untold = err, true
+		}
 		c.o.Client.NoteLoss()
 		c.o.Log.Error("deferred changes are lost", "changes", c.log.len(), "first", c.tree.path(c.log.at(c.log.acked+1).n),
 			"last", c.tree.path(c.log.at(c.log.last).n), "err", cause)
@@ -102,7 +106,9 @@ func (c *Cache) loseLocked(cause error, stored uint64) {
 	for _, n := range c.tree.inodes {
 		if n.lost == nil && n.changed > stored {
 			n.lost = err
-			c.losses.note(&c.tree, n, err)
+			if unreported {
+				c.losses.note(&c.tree, n, err)
+			}
 		}
 	}
 	c.startReleaseLocked(slices.Collect(maps.Values(c.tree.inodes))...)

@@ -26,7 +26,7 @@ func (t *terms) mayRemove(who *mdc.Caller, dir, n *inode, rmdir bool) bool {
 // Unlink removes a name, of a directory if rmdir.
 func (c Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, rmdir bool) error {
 	at := entry{parent.Ino(), name}
-	err := c.Cache.change(ctx, parent, func(dir *inode, t *terms) error {
+	err := c.Cache.changeNow(ctx, parent, func(dir *inode, t *terms) error {
 		n := c.Cache.tree.names[at]
 		if !t.mayRemove(who, dir, n, rmdir) {
 			return errNotDeferred
@@ -44,7 +44,10 @@ func (c Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 
 // Rename moves a name as renameat2(2) does.
 func (c Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) error {
-	err := c.Cache.change(ctx, r.From, func(from *inode, t *terms) error { return c.Cache.renameLocked(who, r, from, t) })
+	err := errNotDeferred
+	if c.Cache.OutlivesClose() { // While a rename waited for its reply, a release would take back the name that the kernel does not have.
+		err = c.Cache.change(ctx, r.From, func(from *inode, t *terms) error { return c.Cache.renameLocked(who, r, from, t) })
+	}
 	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}, entry{r.From.Ino(), r.FromName}, entry{r.To.Ino(), r.ToName}); !ordinary {
 		return err
 	}

@@ -14,11 +14,25 @@ import (
 // tick is how often the sender looks at the age of the changes while there are any.
 const tick = 50 * time.Millisecond
 
+// sender has the one batch that may be on its way, which keeps batches in order.
+type sender struct {
+	// ticking says that sendLoop looks at the log within a tick, without being woken.
+	ticking bool
+	// busy says that a batch is on its way. The other fields then belong to the goroutine that sends it.
+	busy  bool
+	batch []*change
+	// epoch is that of the losses when the batch was taken.
+	epoch   uint64
+	encoder encoder
+	request rpc.Request
+	reply   wirepb.BatchReply
+}
+
 // logLocked logs a change under its terms, and returns its time.
 func (c *Cache) logLocked(t *terms, ch *change) attr.Time {
 	ch.time, ch.logged = time.Now(), t.Logged
 	c.log.add(ch)
-	if c.log.len() == 1 || c.log.fillsBatch() {
+	if !c.sender.ticking || c.log.fillsBatch() {
 		c.wakeSender()
 	}
 	return attr.TimeOf(ch.time)
@@ -50,23 +64,34 @@ func (c *Cache) Flush(ctx context.Context) error {
 	return c.flushLocked(ctx, c.log.last)
 }
 
-// sendLoop sends one batch at a time, which keeps them in order.
-func (c *Cache) sendLoop() {
-	e, timer := new(encoder), time.NewTimer(tick)
-	defer timer.Stop()
-	var batch []*change
-	for c.life.Err() == nil {
-		c.mu.Lock()
-		c.doneLocked(c.log.take(c.log.discarded, batch[:0]))
-		batch = c.log.take(c.log.cut(time.Now()), batch[:0])
-		idle, losses := c.log.len() == 0, c.losses.epoch.Load()
-		c.mu.Unlock()
-		if len(batch) > 0 {
-			c.send(e, batch, losses)
-			continue
+// flushInlineLocked is flushLocked that sends from the caller's goroutine if no batch is on its way. That saves waking two threads.
+func (c *Cache) flushInlineLocked(ctx context.Context, number uint64) error {
+	l := &c.log
+	if number > l.sent && !c.sender.busy && c.o.Timeout == 0 { // A batch never times out, so only a wait can be bounded.
+		l.demanded = max(l.demanded, number)
+		c.sendLocked(ctx)
+		if l.demanded > l.sent {
+			c.wakeSender()
 		}
-		if !idle {
+	}
+	return c.flushLocked(ctx, number)
+}
+
+// sendLoop sends the batches that no caller does.
+func (c *Cache) sendLoop() {
+	timer := time.NewTimer(tick)
+	defer timer.Stop()
+	for seen := uint64(0); c.life.Err() == nil; {
+		c.mu.Lock()
+		sent := !c.sender.busy && c.sendLocked(c.life)
+		c.sender.ticking = c.log.len() > 0 || c.log.last != seen
+		seen = c.log.last
+		if c.sender.ticking {
 			timer.Reset(tick)
+		}
+		c.mu.Unlock()
+		if sent {
+			continue
 		}
 		select {
 		case <-c.wake:
@@ -76,22 +101,61 @@ func (c *Cache) sendLoop() {
 	}
 }
 
-// send waits for an MDT that is away for as long as the mount lives. losses is the epoch in which the batch was taken.
-func (c *Cache) send(e *encoder, batch []*change, losses uint64) {
-	var reply wirepb.BatchReply
-	wanted := func() bool { return c.losses.epoch.Load() == losses }
-	err := c.o.Import.Do(c.life, &rpc.Request{Op: wire.OpBatch, Body: e.encode(batch), Reply: &reply, Covered: wanted})
-	e.forget()
-	c.batches.Inc()
+// sendLocked sends a batch if one is due, and reports whether one was. It gives the mutex up meanwhile. If ctx ends first, the batch
+// goes on in the background: it waits for an MDT that is away for as long as the mount lives.
+// Precondition: the sender is not busy.
+func (c *Cache) sendLocked(ctx context.Context) bool {
+	s := &c.sender
+	c.doneLocked(c.log.take(c.log.discarded, s.batch[:0]))
+	s.batch = c.log.take(c.log.cut(time.Now()), s.batch[:0])
+	if len(s.batch) == 0 {
+		return false
+	}
+	s.busy = true
+	s.epoch = c.losses.epoch.Load()
+	c.mu.Unlock()
+	s.reply.Reset()
+	s.request = rpc.Request{Op: wire.OpBatch, Body: s.encoder.encode(s.batch), Reply: &s.reply, Covered: c.batchIsWanted}
+	resume, err := c.o.Import.DoResumable(ctx, &s.request)
+	c.mu.Lock()
+	switch {
+	case resume == nil:
+		c.endBatchLocked(err)
+	case c.life.Err() != nil: // Close may be waiting for the workers, so none is added. Nothing waits under this context.
+		c.mu.Unlock()
+		c.resumeBatch(resume)
+		c.mu.Lock()
+	default:
+		c.workers.Go(func() { c.resumeBatch(resume) })
+	}
+	return true
+}
+
+// resumeBatch goes on with a batch that its caller has left.
+func (c *Cache) resumeBatch(resume rpc.Resume) {
+	err := resume(c.life)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err != nil && wanted() {
+	c.endBatchLocked(err)
+	c.wakeSender()
+}
+
+// batchIsWanted reports whether the log has not been discarded since the present batch was taken from it.
+func (c *Cache) batchIsWanted() bool { return c.losses.epoch.Load() == c.sender.epoch }
+
+// endBatchLocked takes the outcome of the present batch.
+func (c *Cache) endBatchLocked(err error) {
+	s := &c.sender
+	s.encoder.forget()
+	c.batches.Inc()
+	if err != nil && c.batchIsWanted() {
 		c.loseLocked(err, c.log.acked)
 	}
-	if reply.Expired {
+	if s.reply.Expired {
 		c.rights.epoch++
 	}
-	c.doneLocked(batch)
+	c.doneLocked(s.batch)
+	s.busy = false
 }
 
 // doneLocked takes the oldest changes out of the log.

@@ -75,6 +75,8 @@ type MountOptions struct {
 	Sync, DirSync         bool
 	// WriteBack defers changes in directories that the mount has made.
 	WriteBack bool
+	// UntilClose limits WriteBack to files that are open.
+	UntilClose bool
 	// NoSELinux refuses SELinux labels.
 	NoSELinux bool
 	// IOTimeout bounds how long a read or write waits for an OST that is away; 0: as long as it takes.
@@ -167,6 +169,7 @@ func (o *MountOptions) applyFlag(name string) bool {
 		o.Sync = name == "sync"
 	case "writeback", "nowriteback":
 		o.WriteBack = name == "writeback"
+		o.UntilClose = false
 	case "noselinux":
 		o.NoSELinux = true
 	case "dirsync":
@@ -217,6 +220,12 @@ func (o *MountOptions) applyValue(name, value string) error {
 		o.MaxEagerOSTs, err = parseCount(name, value, 65536)
 	case "max_read_ahead_kb":
 		o.MaxReadAheadKiB, err = parseCount(name, value, 1<<30)
+	case "writeback":
+		if value != "close" {
+			return invalidf("mount option writeback=%q is unknown: use writeback, writeback=close or nowriteback", value)
+		}
+		o.WriteBack = true
+		o.UntilClose = true
 	case "io_timeout":
 		o.IOTimeout, err = parseDuration("mount option "+name, value)
 	default:
@@ -279,7 +288,8 @@ func (o MountOptions) String() string {
 	flag(o.Sync, "sync")
 	flag(o.DirSync, "dirsync")
 	flag(o.NoSELinux, "noselinux")
-	flag(o.WriteBack, "writeback")
+	flag(o.WriteBack && !o.UntilClose, "writeback")
+	flag(o.WriteBack && o.UntilClose, "writeback=close")
 	flag(o.Fileset != "", "fileset="+o.Fileset)
 	flag(o.UID.Set, fmt.Sprintf("uid=%d", o.UID.ID))
 	flag(o.GID.Set, fmt.Sprintf("gid=%d", o.GID.ID))

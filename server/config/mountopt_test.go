@@ -38,6 +38,8 @@ func TestParseMountOptions(t *testing.T) {
 		{"umask=0", func(o *config.MountOptions) { o.Umask = config.OptionalMode{Set: true} }},
 		{"nosuid,nodev,noexec", func(o *config.MountOptions) { o.NoSuid, o.NoDev, o.NoExec = true, true, true }},
 		{"nosuid,nodev,noexec,suid,dev,exec", func(*config.MountOptions) {}},
+		{"writeback=close", func(o *config.MountOptions) { o.WriteBack, o.UntilClose = true, true }},
+		{"writeback=close,writeback", func(o *config.MountOptions) { o.WriteBack = true }},
 		{"sync,dirsync,nodiratime", func(o *config.MountOptions) { o.Sync, o.DirSync, o.NoDirAtime = true, true, true }},
 		{"allow_other,io_timeout=90s", func(o *config.MountOptions) { o.IOTimeout = 90 * time.Second }},
 	} {

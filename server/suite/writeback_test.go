@@ -19,7 +19,12 @@ import (
 
 func newWriteBackMounts(t testing.TB) *mounts {
 	t.Helper()
-	c := newCluster(t, layoutProcesses, clusterOptions{clients: 2, mount: "writeback",
+	return newDeferringMounts(t, "writeback")
+}
+
+func newDeferringMounts(t testing.TB, option string) *mounts {
+	t.Helper()
+	c := newCluster(t, layoutProcesses, clusterOptions{clients: 2, mount: option,
 		extra: map[string]string{"mds": "--fault-injection", "oss0": "--fault-injection", "oss1": "--fault-injection"}})
 	return &mounts{cluster: c, at: c.dirs()}
 }

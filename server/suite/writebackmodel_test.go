@@ -102,7 +102,13 @@ func describeTree(t testing.TB, root string, exact bool) string {
 // TestWriteBackIsLikeALocalFileSystem: random calls end as on a local file system, and the other mount sees what this one has shown, to the
 // nanosecond. In the last third the mount's root is squashed, so that the MDT checks every permission by itself.
 func TestWriteBackIsLikeALocalFileSystem(t *testing.T) {
-	m, rnd, local := newWriteBackMounts(t), rand.New(rand.NewPCG(seed(t), 0)), t.TempDir()
+	for _, option := range []string{"writeback", "writeback=close"} {
+		t.Run(option, func(t *testing.T) { newDeferringMounts(t, option).compareWithLocalFileSystem(t) })
+	}
+}
+
+func (m *mounts) compareWithLocalFileSystem(t *testing.T) {
+	rnd, local := rand.New(rand.NewPCG(seed(t), 0)), t.TempDir()
 	must(t, errors.Join(os.Chmod(filepath.Dir(local), 0o755), os.Chmod(local, 0o777), os.Chmod(m.at[0], 0o777)))
 	m.set(t, "client", "llite.*.writeback_max_inodes=64")
 	rounds := size(30, 1500)

@@ -182,7 +182,7 @@ func (r *run) audit() {
 // mountAfresh returns a mount without a cache, for unmount. There is one at a time.
 func (r *run) mountAfresh() *mount {
 	if r.auditor == nil {
-		r.auditor = r.newMount("auditor", false)
+		r.auditor = r.newMount("auditor", options{})
 	} else {
 		r.connect(r.auditor)
 	}

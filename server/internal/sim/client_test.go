@@ -25,11 +25,14 @@ import (
 // clientCacheBytes bounds a client's dirty data.
 const clientCacheBytes = 64 << 20
 
+// options are the mount options writeback and writeback=close. At most one is set.
+type options struct{ writeBack, untilClose bool }
+
 // mount is a session on a host of its own. Its methods make the calls that the kernel would, by path.
 type mount struct {
-	name      string
-	address   netip.Addr
-	writeBack bool
+	name    string
+	address netip.Addr
+	options
 
 	// These are of the present process.
 	session  *session.Session
@@ -40,8 +43,8 @@ type mount struct {
 
 func (m *mount) String() string { return m.name }
 
-func (c *cluster) newMount(name string, writeBack bool) *mount {
-	m := &mount{name: name, address: c.newAddress(), writeBack: writeBack}
+func (c *cluster) newMount(name string, o options) *mount {
+	m := &mount{name: name, address: c.newAddress(), options: o}
 	c.connect(m)
 	return m
 }
@@ -54,7 +57,8 @@ func (c *cluster) connect(m *mount) {
 	m.logLevel = new(slog.LevelVar)
 	var err error
 	m.session, err = session.Connect(background, session.Options{
-		Network: m.endpoint, MGS: c.mgsAddresses(), FSName: fsName, Name: "/" + m.name, PID: c.processes, WriteBack: m.writeBack,
+		Network: m.endpoint, MGS: c.mgsAddresses(), FSName: fsName, Name: "/" + m.name, PID: c.processes,
+		WriteBack: m.writeBack || m.untilClose, UntilClose: m.untilClose,
 		Timeout: patience, Cache: osc.NewCache(clientCacheBytes), Log: c.logger(m.name, m.logLevel), Stats: stats.NewRegistry(),
 	})
 	c.succeed("mounting "+m.name, err)
@@ -290,7 +294,7 @@ func (f openFile) write(offset int, data []byte) (accepted int, err error) {
 		rest := data[accepted:]
 		at := uint64(offset + accepted)
 		var n int
-		n, err = f.Write(background, rest, at, func(h *client.Handle) (int, error) {
+		n, err = f.Write(background, rest, at, 0, func(h *client.Handle) (int, error) {
 			return h.Write(background, &client.Write{Data: [][]byte{rest}, Offset: at})
 		})
 		accepted += n

@@ -88,7 +88,8 @@ type shape struct {
 	// LeastSurvives is how many failures every file's layout survives at least.
 	LeastSurvives int
 	Trash         bool
-	WriteBack     bool
+	// UntilClose is of the first mount, and WriteBack of the second.
+	UntilClose, WriteBack bool
 	// CodeSoon has files coded after 20 s instead of a day.
 	CodeSoon bool
 	// AmbushPercent is the share of the steps that a fault interrupts.
@@ -195,6 +196,7 @@ func (r *run) drawShape() shape {
 		Trash: r.chance(60), WriteBack: r.chance(60), CodeSoon: r.chance(40), AmbushPercent: oneOf(r, 0, 4, 10),
 		Latency:     oneOf(r, 50*time.Microsecond, 500*time.Microsecond),
 		DiskLatency: oneOf(r, 100*time.Microsecond, 5*time.Millisecond),
+		UntilClose:  r.seed%3 == 0,
 	}
 }
 
@@ -216,7 +218,10 @@ func (r *run) setUp() {
 	if r.shape.CodeSoon {
 		r.succeed("setting ec_delay", r.mds().SetPermanent(background, "lod.*.ec_delay", "20"))
 	}
-	r.mounts = []*mount{r.newMount("client1", false), r.newMount("client2", r.shape.WriteBack)}
+	r.mounts = []*mount{
+		r.newMount("client1", options{untilClose: r.shape.UntilClose}),
+		r.newMount("client2", options{writeBack: r.shape.WriteBack}),
+	}
 	r.succeed("opening the root to all users", r.mounts[0].chmod(rootID, "", 0o777))
 	r.awaitWhole()
 }

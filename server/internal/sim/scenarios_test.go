@@ -23,6 +23,8 @@ import (
 type scenario struct {
 	hosts int
 	trash bool
+	// untilClose gives the first mount the option writeback=close.
+	untilClose bool
 	// slow has slow disks and links, so that more steps overlap.
 	slow bool
 	// long leaves it out under -short.
@@ -32,6 +34,7 @@ type scenario struct {
 
 func (s scenario) shape() shape {
 	chosen := shape{Hosts: s.hosts, Replicas: 1, Trash: s.trash, Latency: 50 * time.Microsecond, DiskLatency: 100 * time.Microsecond}
+	chosen.UntilClose = s.untilClose
 	if s.slow {
 		chosen.Latency = 2 * time.Millisecond
 		chosen.DiskLatency = 5 * time.Millisecond
@@ -80,6 +83,8 @@ func scenarios() map[string]scenario {
 		"new OST serves the snapshot that is left":       {hosts: 3, run: (*run).restoreOlderSnapshotOnNewOSTs},
 		"consumer outlives its producer and the MDS":     {hosts: 3, run: (*run).loseProducerWithMDS},
 		"close is reported although replies are slow":    {hosts: 3, run: (*run).closeUnderRateLimit},
+		"deferred file outlives its mount":               {hosts: 3, untilClose: true, run: (*run).dieAfterDeferring},
+		"batch outlives the close that sends it":         {hosts: 3, untilClose: true, run: (*run).giveUpDeferredClose},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
