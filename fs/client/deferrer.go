@@ -172,11 +172,18 @@ func (h *Handle) openedBy(who *mdc.Caller) {
 	h.in.file.SetGroup(who.GID)
 }
 
-// Inherited is Handle.Inherited for a file without a Handle. The arguments are threads; writer is 0 if several have written.
-func (c *Client) Inherited(closer, opener, writer uint32) bool {
-	var writers writerThreads
-	writers.add(writer)
-	return !writers.includes(processesOf(c.kernel.Load()), closer, opener)
+// DeferredWriters is the threads that have written to an open file without a Handle. The zero value is empty. Safe for concurrent use.
+type DeferredWriters struct{ threads writerThreads }
+
+// Add notes a write by a thread, 0 if the kernel cannot name it.
+func (w *DeferredWriters) Add(thread uint32) { w.threads.add(thread) }
+
+// Clear forgets the threads.
+func (w *DeferredWriters) Clear() { w.threads.flushed(w.threads.count()) }
+
+// Inherited is Handle.Inherited for such a file. closer and opener are threads.
+func (c *Client) Inherited(w *DeferredWriters, closer, opener uint32) bool {
+	return !w.threads.includes(processesOf(c.kernel.Load()), closer, opener)
 }
 
 // UpdateAttr brings the size, blocks and times in a up to date with this mount's writes.

@@ -117,7 +117,7 @@ func (w owner) UsedSince(_ ldlm.ResID, data any, age time.Duration) bool {
 	return used != nil && (*used)(v.home.Load().file, age)
 }
 
-// Glimpse implements lockcache.Owner: what is dirty or unanswered, which may be nothing; the OST has all else.
+// Glimpse implements lockcache.Owner: what dirtyLocked counts, which may be nothing; the OST has all else.
 func (w owner) Glimpse(res ldlm.ResID, _ any, to *ldlm.LVB) bool {
 	list := w.c.live.find(res.Object(), nil, nil)
 	for _, o := range list {

@@ -211,7 +211,7 @@ func (o *Object) finish(w *write, err error) (again bool) {
 			o.holder.Written(o.tag, w.end)
 		}
 	}
-	// What was read ahead before the answer is older; until now the write hid it.
+	// What was read ahead before the answer may be older.
 	o.osc.aheads.drop(o.id, extent.Extent{Start: w.start, End: w.end})
 	o.osc.near.changed(o.id, extent.Extent{Start: w.start, End: w.end})
 	bl := w.bl

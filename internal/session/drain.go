@@ -14,7 +14,7 @@ import (
 // Precondition: no application calls any more.
 func (s *Session) Drain() {
 	s.beginStop()
-	if s.writeBack == nil {
+	if !s.writeBack.OutlivesClose() {
 		return
 	}
 	s.drained.Do(func() {

@@ -51,7 +51,7 @@ func deferrable(what *mdc.Creation) bool {
 
 // create defers a create. It returns the open, if what asks for one.
 func (c *Cache) create(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) (file *deferredOpen, err error) {
-	err = c.changeNow(ctx, parent, func(dir *inode, t *terms) (err error) {
+	err = c.changeBy(ctx, who, parent, func(dir *inode, t *terms) (err error) {
 		if !deferrable(what) || !c.tree.absent(dir, name) || !t.mayCreate(who, dir) {
 			return errNotDeferred
 		}

@@ -33,8 +33,8 @@ type deferredOpen struct {
 	created uint64
 	// owed numbers the newest change for which a close waits under Options.UntilClose. guarded by c.mu
 	owed uint64
-	// writer is the thread besides the opener that has written: the opener if there is none, and 0 if there are several. guarded by c.mu
-	writer uint32
+	// writers have written since a close has last waited.
+	writers client.DeferredWriters
 	// flushed says that close(2) was called, closed that the kernel has released the open. guarded by c.mu
 	flushed, closed bool
 	// unnamed is the handle of a large file's inode, until the release. writtenSinceClose says that it was written since the last close(2). guarded by c.mu
@@ -69,7 +69,7 @@ func (c *Cache) openLocked(n *inode, id fid.FID, who *mdc.Caller, flags uint32) 
 	// Such a handle goes past the page cache. It is write-only, since mayOpenLocked defers no other of these kinds, so nobody maps it.
 	direct := posix.Writes(flags) && (flags&syscall.O_APPEND != 0 || !who.Paged)
 	f := &deferredOpen{
-		c: c, n: n, id: id, who: *who, writer: who.PID,
+		c: c, n: n, id: id, who: *who,
 		flags: flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC), direct: direct,
 	}
 	n.files = append(n.files, f)
@@ -102,7 +102,8 @@ func (f *deferredOpen) write(ctx context.Context, data []byte, offset uint64, th
 			c.logLocked(t, &change{kind: wire.ChangeAppend, by: n.owner(), job: f.who.Job, n: n, offset: uint32(offset)})
 			n.appendTo = n.changed
 		}
-		f.wroteLocked(thread, n.appendTo)
+		f.owed = max(f.owed, n.appendTo)
+		f.writers.Add(thread)
 		blocks := (end + mdc.BlockSize - 1) / mdc.BlockSize * (mdc.BlockSize / 512)
 		ch, grown := c.log.at(n.appendTo), int(blocks-n.attr.Blocks)*512
 		n.data = append(n.data, data...)

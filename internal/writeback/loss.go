@@ -88,12 +88,13 @@ func (c *Cache) loseLocked(cause error, stored uint64) {
 		kind = status.IO
 	}
 	err := status.Errorf(kind, "writeback: deferred changes are lost: %s", cause.Error())
-	// Under UntilClose, each change without a reply has its own call or close to report it, and no other job gets the error.
+	// Under UntilClose, a change without a reply is that of a waiting call or of an open file, and no other job gets its error.
 	unreported := !c.o.UntilClose || stored < c.log.acked
 	if c.log.last > max(stored, c.log.discarded) {
+		c.losses.last = err
 		if unreported {
 			c.losses.count++
-			c.losses.last, c.losses.untold = err, true
+			c.losses.untold = true
 		}
 		c.o.Client.NoteLoss()
 		c.o.Log.Error("deferred changes are lost", "changes", c.log.len(), "first", c.tree.path(c.log.at(c.log.acked+1).n),
@@ -106,7 +107,7 @@ func (c *Cache) loseLocked(cause error, stored uint64) {
 	for _, n := range c.tree.inodes {
 		if n.lost == nil && n.changed > stored {
 			n.lost = err
-			if unreported {
+			if unreported || len(n.files) > 0 {
 				c.losses.note(&c.tree, n, err)
 			}
 		}

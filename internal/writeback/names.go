@@ -26,7 +26,7 @@ func (t *terms) mayRemove(who *mdc.Caller, dir, n *inode, rmdir bool) bool {
 // Unlink removes a name, of a directory if rmdir.
 func (c Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, rmdir bool) error {
 	at := entry{parent.Ino(), name}
-	err := c.Cache.changeNow(ctx, parent, func(dir *inode, t *terms) error {
+	err := c.Cache.changeBy(ctx, who, parent, func(dir *inode, t *terms) error {
 		n := c.Cache.tree.names[at]
 		if !t.mayRemove(who, dir, n, rmdir) {
 			return errNotDeferred
@@ -45,7 +45,9 @@ func (c Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 // Rename moves a name as renameat2(2) does.
 func (c Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) error {
 	err := errNotDeferred
-	if c.Cache.OutlivesClose() { // While a rename waited for its reply, a release would take back the name that the kernel does not have.
+	// Under UntilClose a rename is an ordinary request. While a logged one waited for its reply, a release would have the kernel forget
+	// the new name, and keep the old one.
+	if c.Cache.OutlivesClose() {
 		err = c.Cache.change(ctx, r.From, func(from *inode, t *terms) error { return c.Cache.renameLocked(who, r, from, t) })
 	}
 	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}, entry{r.From.Ino(), r.FromName}, entry{r.To.Ino(), r.ToName}); !ordinary {

@@ -95,7 +95,7 @@ func allReleased(inodes []*inode) func() bool {
 // release releases f, which may be zero, and the inodes that these names lead to, if they are held. On a nil Cache it does nothing.
 //
 // Before a change that is not deferred it also sends all that is, and fails if some of that is lost: the change may rely on it, as the rename of
-// a new file over an old one does.
+// a new file over an old one does. Under Options.UntilClose only the loss of one of these names counts.
 func (c *Cache) release(ctx context.Context, beforeChange bool, f fid.FID, names ...entry) error {
 	if c == nil {
 		return nil

@@ -12,7 +12,7 @@ import (
 
 // Setattr changes attributes. Sizes, flags, projects and the set-id bits of files are left to the MDT.
 func (c Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *client.Setting, a *attr.Attr) error {
-	err := c.Cache.changeNow(ctx, f, func(n *inode, t *terms) error {
+	err := c.Cache.changeBy(ctx, who, f, func(n *inode, t *terms) error {
 		err := c.Cache.setattrLocked(who, n, t, s.Valid, &s.Attr)
 		*a = n.attr
 		return err

@@ -2,9 +2,9 @@ package writeback
 
 import (
 	"context"
-	"slices"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/rpc"
 )
 
@@ -16,19 +16,22 @@ func (c *Cache) OutlivesClose() bool { return c != nil && !c.o.UntilClose }
 // Reachable reports whether the MDT is connected.
 func (c *Cache) Reachable() bool { return c.o.Import.State() == rpc.StateFull }
 
-// changeNow is change for an fn that logs one change unless it fails. With UntilClose it waits for the MDT's reply to that change,
-// or leaves that to the close of a new file.
-func (c *Cache) changeNow(ctx context.Context, f fid.FID, fn func(*inode, *terms) error) error {
+// changeBy is change for a caller whose fn logs one change unless it fails. With UntilClose it then waits for the MDT's reply, unless
+// the caller is making that file, and so has its close still to come.
+func (c *Cache) changeBy(ctx context.Context, who *mdc.Caller, f fid.FID, fn func(*inode, *terms) error) error {
 	return c.change(ctx, f, func(n *inode, t *terms) error {
 		if err := fn(n, t); err != nil || !c.o.UntilClose {
 			return err
 		}
-		changed := c.log.at(c.log.last).n
-		if i := slices.IndexFunc(changed.files, (*deferredOpen).isCreating); i >= 0 {
-			changed.files[i].owed = c.log.last
-			return nil
+		number := c.log.last
+		changed := c.log.at(number).n
+		for _, open := range changed.files {
+			if open.created == number || open.isBeingMadeBy(who.PID) {
+				open.owed = number
+				return nil
+			}
 		}
-		if err := c.flushInlineLocked(ctx, c.log.last); err != nil {
+		if err := c.flushInlineLocked(ctx, number); c.log.acked < number {
 			c.startReleaseLocked(n, changed) // The change goes on, and the kernel takes it for failed.
 			return err
 		}
@@ -36,24 +39,33 @@ func (c *Cache) changeNow(ctx context.Context, f fid.FID, fn func(*inode, *terms
 	})
 }
 
-// isCreating reports whether the open has made its file, and its close has yet to begin.
-func (f *deferredOpen) isCreating() bool { return f.created != 0 && !f.flushed && !f.closed }
+// isBeingMadeBy reports whether a thread has created the file with this open, and the close has yet to begin.
+func (f *deferredOpen) isBeingMadeBy(thread uint32) bool {
+	return f.created != 0 && thread != 0 && thread == f.who.PID && !f.flushed && !f.closed
+}
 
 // flushNowLocked serves close(2) by a thread under UntilClose. As in client.Handle.FlushFor, a process that has only inherited the
 // descriptor does not wait.
 func (f *deferredOpen) flushNowLocked(ctx context.Context, thread uint32) error {
 	c := f.c
-	if f.owed > c.log.acked && f.isInheritedLocked(thread) {
+	if (f.owed > c.log.acked || f.n.lost != nil) && f.isInheritedLocked(thread) {
 		return nil
 	}
 	f.flushed = true
 	if err := c.flushInlineLocked(ctx, f.owed); err != nil {
 		return err
 	}
+	if f.n.lost != nil {
+		_ = c.losses.ofFile(f.id) // This close reports the loss, so the path may be used again.
+		return f.n.lost
+	}
+	if f.owed <= c.log.acked {
+		f.writers.Clear()
+	}
 	if f.n.state == released {
 		return errNotDeferred
 	}
-	return f.n.lost
+	return nil
 }
 
 // isInheritedLocked reports whether a thread's process has neither opened nor written the file. It may give the mutex up meanwhile.
@@ -61,18 +73,7 @@ func (f *deferredOpen) isInheritedLocked(thread uint32) bool {
 	if thread == f.who.PID {
 		return false
 	}
-	writer := f.writer
 	f.c.mu.Unlock()
 	defer f.c.mu.Lock()
-	return f.c.o.Client.Inherited(thread, f.who.PID, writer)
-}
-
-// wroteLocked notes that a thread has added bytes to the change with a number.
-func (f *deferredOpen) wroteLocked(thread uint32, number uint64) {
-	f.owed = max(f.owed, number)
-	if f.writer == f.who.PID {
-		f.writer = thread
-	} else if thread != f.writer && thread != f.who.PID {
-		f.writer = 0
-	}
+	return f.c.o.Client.Inherited(&f.writers, thread, f.who.PID)
 }

@@ -148,7 +148,7 @@ func (c Client) Removexattr(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 }
 
 func (c *Cache) changeXattr(ctx context.Context, who *mdc.Caller, f fid.FID, kind wire.ChangeKind, x mdc.Xattr) error {
-	return c.changeNow(ctx, f, func(n *inode, t *terms) error {
+	return c.changeBy(ctx, who, f, func(n *inode, t *terms) error {
 		x.Value = bytes.Clone(x.Value)
 		if !n.setUserXattr(who, t, kind, x) && !n.setTrivialACL(who, t, kind, x) {
 			return errNotDeferred

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -26,6 +27,7 @@ func TestWriteBackUntilClose(t *testing.T) {
 		{"changelog and jobs", m.deferredChangesAreLogged},
 		{"settings", m.settingsEndTerms},
 		{"refusal", m.refusalFailsOnlyItsOwnCall},
+		{"open file", m.lossOfOpenFileIsReported},
 		{"children", m.childrenEndWithoutTheMDS},
 		{"nodemap", m.confinedMountIsSynchronous},
 	} {
@@ -41,6 +43,8 @@ func TestWriteBackUntilClose(t *testing.T) {
 // unpackFile makes a file with the calls of tar.
 func unpackFile(t *testing.T, dir string) {
 	t.Helper()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
 	f, err := os.CreateTemp(dir, "")
 	must(t, err)
 	_, err = f.Write(make([]byte, 5000))
@@ -102,6 +106,27 @@ func (m *mounts) refusalFailsOnlyItsOwnCall(t *testing.T, here, there string) {
 		for _, at := range []string{dir, there + "/" + name} {
 			wantOutput(t, at, "test -e new || stat -c '%n %a %s' *; mkdir other; rmdir other", "old 644 5")
 		}
+	}
+}
+
+// lossOfOpenFileIsReported: calls by path must not succeed on the strength of a close that is still to come.
+func (m *mounts) lossOfOpenFileIsReported(t *testing.T, here, there string) {
+	for name, script := range map[string]string{"fsync": "! sync .", "chmod": "! chmod 600 new", "rename": "! mv new old"} {
+		dir := here + "/" + name
+		must(t, os.Mkdir(dir, 0o755))
+		shell(t, dir, "echo kept >old")
+		f, err := os.Create(dir + "/new")
+		must(t, err)
+		must(t, f.Sync())
+		m.fail(t, "mds", "error_reply", "ENOSPC", "op:batch")
+		_, err = f.WriteString("lost")
+		must(t, err)
+		shell(t, dir, script)
+		if err := f.Close(); !errors.Is(err, unix.ENOSPC) {
+			t.Errorf("the close after the %s returns %v", name, err)
+		}
+		m.fail(t, "mds", "0", "0", "")
+		wantOutput(t, there+"/"+name, "cat old", "kept")
 	}
 }
 
