@@ -43,7 +43,7 @@ func CheckGroup(s *membership.Status, now time.Time) (found []admin.Finding) {
 		own.Severity = admin.Critical
 		own.Remedy = "It reaches no member, so it does not know how the group is: ask another replica. " + own.Remedy
 		return []admin.Finding{own}
-	case !s.HasMajority():
+	case !s.ExpectsMajority():
 		found = append(found, noMajority(s))
 		for _, r := range s.Replicas {
 			if r.Absence.Kind != "" {
@@ -148,6 +148,10 @@ func CheckReplica(r *membership.Replica) (admin.Finding, bool) {
 	switch {
 	case r.Absence.Kind != "":
 		return absent(r.Node, r.Absence), true
+	case r.Reconnecting:
+		f.Severity = admin.Transient
+		f.Title = "is connecting anew for the new keys"
+		f.Remedy = "That takes a few seconds at most."
 	case r.Role == membership.Down:
 		f.Kind = admin.KindReplicaDown
 		f.Title = "is down"

@@ -86,6 +86,8 @@ type Replica struct {
 	Opening bool `json:"opening,omitempty"`
 	// Stopping says that the replica has been told to stop.
 	Stopping bool `json:"stopping,omitempty"`
+	// Reconnecting says that a replica that is Down has been heard a moment ago, while a rotation of the keys makes each connect anew.
+	Reconnecting bool `json:"reconnecting,omitempty"`
 	// Rebuild says why the replica needs a copy of another's tables, and is empty if it needs none.
 	Rebuild string `json:"rebuild,omitempty"`
 	// CopiedBytes of about CopyBytes have arrived, while that copy is under way.
@@ -156,6 +158,17 @@ func (s *Status) Voters() (all, up int) {
 		}
 	}
 	return all, up
+}
+
+// ExpectsMajority reports whether a majority is up, or is only connecting anew.
+func (s *Status) ExpectsMajority() bool {
+	all, up := s.Voters()
+	for _, r := range s.Replicas {
+		if r.Voter && r.Reconnecting {
+			up++
+		}
+	}
+	return up > all/2
 }
 
 // HasMajority reports whether enough voters are up to elect a leader and to commit.

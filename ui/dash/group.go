@@ -112,7 +112,7 @@ func groupViewOf(g *membership.Status, from health.Origin) *groupView {
 			CopiedBytes: r.CopiedBytes,
 			CopyBytes:   r.CopyBytes,
 		}
-		if r.Role == membership.Down {
+		if r.Role == membership.Down && !r.Reconnecting {
 			one.Severity, one.Lag = admin.Critical, nil
 			one.Problem = printable(r.Absence.Reason)
 		} else if f, ok := health.CheckReplica(&r); ok {

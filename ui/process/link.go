@@ -32,7 +32,7 @@ func newLink(p *Process) *link {
 // mgc is the MGS as this process sees it: as a node, or as its first mount does.
 func (l *link) mgc() (*mgc.MGC, error) {
 	// Waiting for an MGS that cannot exist would hold up the page and lctl health when they are needed most.
-	if n := l.p.follower(); n != nil && !new(n.Replicas()).HasMajority() {
+	if n := l.p.follower(); n != nil && !new(n.Replicas()).ExpectsMajority() {
 		return nil, errors.New("the MDT's group has no majority")
 	}
 	if n := l.p.node.Load(); n != nil && n.MGC() != nil {

@@ -72,6 +72,8 @@ type Options struct {
 	// Unavailable, if set, is why the replica's disk must not be used.
 	Unavailable error
 	Log         *slog.Logger
+	// KeysRotating, which may be nil, reports whether replicas have reason to connect anew. It must not wait.
+	KeysRotating func() bool
 	// Stats may be nil.
 	Stats *stats.Registry
 	// Hostname and Uptime replace the host's name and its boot clock, if they are set.

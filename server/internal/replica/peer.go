@@ -26,6 +26,7 @@ type peer struct {
 	claimed   []string // by the peer itself, nil before it has connected; guarded by node.mu
 	report    report   // guarded by node.mu
 	heard     bootTime // guarded by node.mu
+	bothWays  bootTime // when it was last heard while it could be reached too; guarded by node.mu
 	from      *conn    // on which its reports come, nil without; guarded by node.mu
 	hungUp    bool     // that connection was closed by the peer's host; guarded by node.mu
 
@@ -328,6 +329,9 @@ func (n *node) readStream(c *conn, p *peer, incarnation uint64) error {
 			n.step(func() {
 				p.report, p.heard = r, n.o.Uptime()
 				p.from, p.hungUp = c, false
+				if p.control.up.Load() {
+					p.bothWays = p.heard
+				}
 				if r.Position > n.witnessed[p.id].Position {
 					n.witnessed[p.id] = progress{incarnation, r.Position}
 				}

@@ -12,6 +12,9 @@ import (
 // rejoinedTicks is how long health shows that a replica has joined anew. The event stays.
 const rejoinedTicks = 300
 
+// reconnectTicks is how long health gives a replica to connect anew during a rotation of the keys.
+const reconnectTicks = 100
+
 // report is what a replica says of itself.
 type report struct {
 	// Committed is the index of its state, Applied that of its tables, Logged that of its last entry.
@@ -79,6 +82,15 @@ func (n *node) reportsLocked(p *peer) bool {
 	return p.from != nil && n.o.Uptime()-p.heard < electionTicks*n.o.tick
 }
 
+// isReconnectingLocked is membership.Replica.Reconnecting.
+func (n *node) isReconnectingLocked(m member) bool {
+	p := n.peers[m.ID]
+	if p == nil || n.hearsLocked(m) || n.o.KeysRotating == nil {
+		return false
+	}
+	return p.bothWays != 0 && n.o.Uptime()-p.bothWays < reconnectTicks*n.o.tick && n.o.KeysRotating()
+}
+
 // describe is a member of which nothing is heard.
 func (m member) describe() membership.Replica {
 	return membership.Replica{ID: m.ID, Node: m.Name, Address: m.Addresses[0], Role: membership.Down, Voter: m.Voter}
@@ -110,6 +122,7 @@ func (n *node) replicasLocked() (all []membership.Replica) {
 	for _, m := range n.state.Members {
 		out := m.describe()
 		out.Lag, out.Absence = n.lagLocked(m.ID), n.absenceLocked(m)
+		out.Reconnecting = n.isReconnectingLocked(m)
 		if n.hearsLocked(m) {
 			r := n.reportLocked(m.ID)
 			out.Rebuild, out.CopiedBytes, out.CopyBytes, out.Full = r.Rebuild, r.CopiedBytes, r.CopyBytes, r.Full

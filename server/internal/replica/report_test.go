@@ -3,8 +3,13 @@ package replica
 import (
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/maintenance"
 	"github.com/strakefs/strake/internal/redundancy"
 )
@@ -57,5 +62,42 @@ func TestMaintenanceCountsNoStoppingReplica(t *testing.T) {
 			toStop, _ := s.obstacles(others[1])
 			return strings.Contains(toStop, "no majority")
 		})
+	})
+}
+
+// alarmed counts the replicas on which health warns of the group.
+func (s *sim) alarmed() (count int) {
+	for _, h := range s.running() {
+		found := health.CheckGroup(new(h.g.Status()), time.Now())
+		if slices.ContainsFunc(found, func(f admin.Finding) bool { return f.Severity != admin.Transient }) {
+			count++
+		}
+	}
+	return count
+}
+
+// TestHealthGivesReplicasTimeToConnectAnew: a follower closes its own connections during a rotation of the keys.
+func TestHealthGivesReplicasTimeToConnectAnew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var rotating atomic.Bool
+		s := newSim(t, firstSeed())
+		s.grow(3, func(h *host) { h.o.KeysRotating = rotating.Load })
+		time.Sleep(time.Second) // Each has had the reports of the others by then.
+		leader, _ := s.leader()
+		followers := slices.DeleteFunc(s.running(), func(h *host) bool { return h == leader })
+		followers[0].isolate()
+		for _, step := range []struct {
+			rotating bool
+			wait     time.Duration
+			want     int
+		}{{false, 2 * time.Second, 3}, {true, time.Second, 0}, {true, reconnectTicks * defaultTick, 3}} {
+			rotating.Store(step.rotating)
+			time.Sleep(step.wait)
+			if got := s.alarmed(); got != step.want {
+				t.Errorf("%+v: health warns on %d replicas", step, got)
+			}
+		}
+		s.net.heal()
+		s.settle()
 	})
 }
