@@ -2,7 +2,6 @@ package kernelcache
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -17,12 +16,19 @@ import (
 // does not help a reader that has it and sleeps on the write's locked last page: that reader is not runnable, so the growth does not wait for
 // it (admit.go), and it wakes to the new size. So the READ waits until no write(2) is between the two steps.
 
+// hostThreads is what the search needs of procfs.FS.
+type hostThreads interface {
+	BusyThreads() []uint32
+	State(thread uint32) procfs.ThreadState
+	MayHaveOpen(thread uint32, inode uint64) bool
+}
+
 // copiedWrite is the search for a write(2) that has copied bytes into pages which a READ has locked since.
 type copiedWrite struct {
 	node   uint64
 	pages  extent.Extent
 	writes *writeTable
-	proc   *procfs.FS
+	proc   hostThreads
 	// lock is the inode's lock, which every write(2) holds. heldForTruncate reports whether it is held for a truncate instead.
 	lock            *inodeLock
 	heldForTruncate func() bool
@@ -59,26 +65,43 @@ func (c *copiedWrite) await(ctx context.Context) error {
 	if settled || err != nil {
 		return err
 	}
-	self := uint32(unix.Gettid())
-	writers := map[uint32]*threadRun{}
-	for _, thread := range slices.DeleteFunc(c.proc.BusyThreads(), func(thread uint32) bool { return thread == self }) {
-		if c.proc.MayHaveOpen(thread, c.node) {
-			writers[thread] = new(threadRun)
-		}
-	}
-	err = pollUntil(ctx, func() bool {
-		for thread, run := range writers {
-			if run.observe(c.proc.State(thread)) {
-				delete(writers, thread)
-			}
-		}
-		return len(writers) == 0 || c.settled()
-	})
-	if err != nil {
+	if err := c.awaitBusyThreads(ctx); err != nil {
 		return err
 	}
 	_, err = c.awaitWrite(ctx)
 	return err
+}
+
+// starvedAfter is how long a busy thread has to get a processor before its descriptors are listed.
+const starvedAfter = 100 * time.Millisecond
+
+// awaitBusyThreads waits until each busy thread of the host has run or is shown not to have the file open, or until the search is settled.
+// A server has thousands of descriptors, so each look lists those of one thread at most. The other threads run meanwhile.
+func (c *copiedWrite) awaitBusyThreads(ctx context.Context) error {
+	type suspect struct {
+		threadRun
+		mayHaveFile bool
+	}
+	suspects := map[uint32]*suspect{}
+	for _, thread := range c.proc.BusyThreads() {
+		suspects[thread] = new(suspect)
+	}
+	delete(suspects, uint32(unix.Gettid()))
+	began := time.Now()
+	return pollUntil(ctx, func() bool {
+		mayList := time.Since(began) >= starvedAfter
+		for thread, s := range suspects {
+			if s.observe(c.proc.State(thread)) {
+				delete(suspects, thread)
+			} else if mayList && !s.mayHaveFile {
+				mayList = false
+				if s.mayHaveFile = c.proc.MayHaveOpen(thread, c.node); !s.mayHaveFile {
+					delete(suspects, thread)
+				}
+			}
+		}
+		return len(suspects) == 0 || c.settled()
+	})
 }
 
 // awaitWrite waits until the search is settled, and gives up when no WRITE has come for lockWait.

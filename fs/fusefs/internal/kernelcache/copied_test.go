@@ -2,6 +2,8 @@ package kernelcache
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/extent"
@@ -36,4 +38,42 @@ func TestReadOfTheLastPageWaitsForAWriteThatHasCopiedIntoIt(t *testing.T) {
 	})
 	copied.executed.Store(true)
 	<-read
+}
+
+// busyHost has 50 runnable threads, whose descriptors take a third of a second to list, as those of a server do. None has the file open.
+// The first one is starved, and the others run.
+type busyHost struct{ began time.Time }
+
+const starvedThread = 1 << 30
+
+func (busyHost) BusyThreads() (busy []uint32) {
+	for n := range uint32(50) {
+		busy = append(busy, starvedThread+n)
+	}
+	return busy
+}
+
+func (h busyHost) State(thread uint32) procfs.ThreadState {
+	if thread == starvedThread {
+		return procfs.ThreadState{Code: 'R', Ran: 1}
+	}
+	return procfs.ThreadState{Code: 'R', Ran: time.Since(h.began) / 25}
+}
+
+func (busyHost) MayHaveOpen(uint32, uint64) bool {
+	<-time.After(time.Second / 3)
+	return false
+}
+
+func TestReadDoesNotListTheDescriptorsOfEveryBusyThread(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		host := busyHost{began: time.Now()}
+		search := copiedWrite{
+			node: 7, pages: extent.Extent{End: pageSize()}, writes: new(writeTable), proc: host,
+			lock: &inodeLock{granted: make(chan struct{})}, heldForTruncate: func() bool { return false },
+		}
+		if err := search.await(t.Context()); err != nil || time.Since(host.began) > time.Second {
+			t.Errorf("the READ has waited for %v, with the error %v", time.Since(host.began), err)
+		}
+	})
 }
