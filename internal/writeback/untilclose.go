@@ -31,7 +31,8 @@ func (c *Cache) changeBy(ctx context.Context, who *mdc.Caller, f fid.FID, fn fun
 				return nil
 			}
 		}
-		if err := c.flushInlineLocked(ctx, number); c.log.acked < number {
+		err := c.flushInlineLocked(ctx, number)
+		if c.log.acked < number {
 			c.startReleaseLocked(n, changed) // The change goes on, and the kernel takes it for failed.
 			return err
 		}
