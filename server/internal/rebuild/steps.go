@@ -206,7 +206,7 @@ func (w work) compare(ctx context.Context) error {
 		if err := w.reconcileSizes(ctx); err != nil {
 			return err
 		}
-		if err := w.repair(ctx); err != nil && !errors.Is(err, errDamaged) {
+		if err := w.leaveDamageToRepair(w.repair(ctx)); err != nil {
 			return err
 		}
 		if ost, found := w.x.uncheckedOST(len(w.o.Epochs()) > 0); found {
@@ -245,11 +245,21 @@ func (w work) compare(ctx context.Context) error {
 		return err
 	}
 	if w.x.file.Compare { // A writer reports a shard that it cannot read in this way.
-		if err := w.repairShards(ctx); err != nil && !errors.Is(err, errDamaged) {
+		if err := w.leaveDamageToRepair(w.repairShards(ctx)); err != nil {
 			return err
 		}
 	}
 	w.counters.compared.Inc()
 	_, err = w.o.Files.Compared(ctx, file)
 	return err
+}
+
+// leaveDamageToRepair returns the error of a comparison's repair, unless that is damage. Damage goes to the step repair, which lists the file
+// and tries again: the comparison may be alone in knowing of it.
+func (w work) leaveDamageToRepair(err error) error {
+	if !errors.Is(err, errDamaged) {
+		return err
+	}
+	w.noteDamage(w.x.file.FID)
+	return nil
 }

@@ -85,6 +85,7 @@ func scenarios() map[string]scenario {
 		"close is reported although replies are slow":    {hosts: 3, run: (*run).closeUnderRateLimit},
 		"deferred file outlives its mount":               {hosts: 3, untilClose: true, run: (*run).dieAfterDeferring},
 		"batch outlives the close that sends it":         {hosts: 3, untilClose: true, run: (*run).giveUpDeferredClose},
+		"comparison lists a file without objects":        {hosts: 4, run: (*run).restoreEmptiedWithLateOSTs},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
