@@ -93,12 +93,11 @@ func (l *link) dismissUnread(f fid.FID) {
 	if file.Layout.HasCopies() || len(l.h.o.Epochs()) == 0 {
 		return
 	}
-	epochs, err := l.h.o.Files.EpochsRead(f)
-	if err != nil {
-		return
-	}
 	for c := range file.Layout.Objects {
-		if c.OST == l.Index() {
+		if c.OST != l.Index() {
+			continue
+		}
+		if epochs, err := l.h.o.Files.EpochsRead(f, c.Stripe); err == nil {
 			l.dismiss(f, c, epochs)
 		}
 	}
@@ -111,7 +110,7 @@ func (w work) recheckAfterRepair(m *member) error {
 		return damage
 	}
 	f := w.x.file.FID
-	epochs, err := w.o.Files.EpochsRead(f)
+	epochs, err := w.o.Files.EpochsRead(f, m.Stripe)
 	if err != nil {
 		return damage
 	}

@@ -86,6 +86,7 @@ func scenarios() map[string]scenario {
 		"deferred file outlives its mount":               {hosts: 3, untilClose: true, run: (*run).dieAfterDeferring},
 		"batch outlives the close that sends it":         {hosts: 3, untilClose: true, run: (*run).giveUpDeferredClose},
 		"comparison lists a file without objects":        {hosts: 4, run: (*run).restoreEmptiedWithLateOSTs},
+		"lost history of an empty stripe is no damage":   {hosts: 4, run: (*run).missSnapshotOfEmptyStripes},
 		"outdated clone never serves":                    {hosts: 3, run: (*run).cloneReportsFirst},
 	}
 }
