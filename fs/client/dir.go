@@ -61,6 +61,7 @@ type Dir struct {
 	// positions and ahead, the entry behind ent, are ReadNarrow's. guarded by mu
 	positions positions
 	ahead     mdc.Dirent
+	kernel    kernelListing // guarded by mu, but for what is set at the open
 }
 
 // OpenDir opens a folder for reading. It lives on at the MDT without a name until Release, as an open file does.
@@ -105,6 +106,9 @@ func (d *Dir) Release() {
 	if r.Handle != 0 || r.Valid != 0 {
 		mdt.QueueReport(r)
 	}
+	if d.kernel.isCaching() {
+		d.c.meta.KernelListings.Release(d.f)
+	}
 	if d.mu.TryLock() {
 		defer d.mu.Unlock()
 		if d.buf != nil {
@@ -124,6 +128,9 @@ func (d *Dir) Read(ctx context.Context, cookie uint64, plus bool, fn func(e *mdc
 
 // readLocked is Read for who holds d.mu.
 func (d *Dir) readLocked(ctx context.Context, cookie uint64, plus bool, fn func(e *mdc.Dirent, whole bool) bool) error {
+	if cookie == 0 {
+		d.kernel.begin(d)
+	}
 	if cookie != d.at {
 		d.at, d.next, d.eof, d.pending = cookie, nil, false, false
 		d.nextPage, d.told = nil, 0
@@ -136,8 +143,11 @@ func (d *Dir) readLocked(ctx context.Context, cookie uint64, plus bool, fn func(
 					// What was delivered goes out before the next request is waited for.
 					return nil
 				}
-				if err := d.turnPage(ctx, plus); err != nil || len(d.next) == 0 {
+				if err := d.turnPage(ctx, plus); err != nil {
 					return err
+				}
+				if len(d.next) == 0 {
+					return d.kernel.end(d)
 				}
 				d.first = true
 			}
@@ -154,6 +164,7 @@ func (d *Dir) readLocked(ctx context.Context, cookie uint64, plus bool, fn func(
 			return nil
 		}
 		given++
+		d.kernel.count(&d.ent, whole || fresh)
 		if whole {
 			d.told++
 			d.c.meta.PruneBehind(d.ent.FID, d.told)

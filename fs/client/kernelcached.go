@@ -35,6 +35,9 @@ type pruner interface {
 	Lacks(file fid.FID, allowedAt time.Time) bool
 }
 
+// lister is a Kernel that caches listings.
+type lister interface{ DropListing(dir fid.FID) }
+
 // metaKernel is a Kernel as a metacache.Kernel. Where the Kernel lacks an optional method, nothing happens.
 type metaKernel struct{ Kernel }
 
@@ -44,6 +47,12 @@ func (k metaKernel) DropEntries(child fid.FID, names []metacache.Entry, cached b
 		entries[i] = Entry(e)
 	}
 	k.Kernel.DropEntries(child, entries, cached)
+}
+
+func (k metaKernel) DropListing(dir fid.FID) {
+	if l, ok := k.Kernel.(lister); ok {
+		l.DropListing(dir)
+	}
 }
 
 func (k metaKernel) MayMove(dir fid.FID) {

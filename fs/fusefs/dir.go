@@ -17,8 +17,12 @@ func (f *FS) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut)
 		return f.code("opendir", in.NodeId, err)
 	}
 	fh := f.numbers.add(&in.InHeader, ledger.Handle{Node: in.NodeId, Flags: in.Flags, Dir: true})
+	*out = fuse.OpenOut{Fh: fh, OpenFlags: fuse.FOPEN_KEEP_CACHE} // Otherwise the kernel drops the pages that another handle is filling.
+	if d.CacheInKernel(func() bool { return f.callers.proc.TakesWideOffsets(in.Pid) }) {
+		out.OpenFlags |= fuse.FOPEN_CACHE_DIR
+		f.callers.removers.Listed(in.Pid, d.FID().Ino())
+	}
 	f.dirs.Store(fh, d)
-	*out = fuse.OpenOut{Fh: fh}
 	return fuse.OK
 }
 

@@ -29,6 +29,9 @@ func (f *FS) DropEntries(child fid.FID, names []client.Entry, believed bool) {
 	}
 }
 
+// DropListing makes the kernel ask for the entries of a directory again.
+func (f *FS) DropListing(dir fid.FID) { f.cache.Names.DropListing(dir) }
+
 // Unused notes a file that the kernel may free.
 func (f *FS) Unused(file fid.FID) { f.cache.Names.Unused(file) }
 

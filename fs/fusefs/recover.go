@@ -88,9 +88,7 @@ func (n *Successor) Recover(ctx context.Context) error {
 	var open []uint64
 	for slot, h := range n.ledger.Handles.All() {
 		r.opens[h.Request&^resent] = slot
-		if !h.Dir {
-			open = append(open, h.Node)
-		}
+		open = append(open, h.Node)
 	}
 	ctx, cancel := context.WithTimeout(ctx, purgeTime)
 	defer cancel()

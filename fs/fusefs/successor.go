@@ -137,7 +137,13 @@ func (n *Successor) serve(m *Mount, o *MountOptions, held [][]byte) {
 	f, lost := m.fs, 0
 	for _, r := range f.numbers.all() {
 		_, isFile := f.files.Load(r.Number)
-		_, isDir := f.dirs.Load(r.Number)
+		d, isDir := f.dirs.Load(r.Number)
+		if r.Dir {
+			f.DropListing(f.node(r.Node))
+		}
+		if isDir {
+			d.InheritKernelCache()
+		}
 		if !isFile && !isDir && !r.Lost {
 			f.numbers.change(r.Number, func(r *ledger.Handle) { r.Lost = true })
 			lost++

@@ -38,6 +38,8 @@ type Cache struct {
 	Names *nameset.Set
 	Pages Pages
 	Opens Opens
+	// KernelListings has the directories that the kernel lists by itself.
+	KernelListings KernelListings
 
 	mdts     *lmv.Table
 	deferred func(fid.FID) bool
@@ -66,6 +68,7 @@ func New(o Options) *Cache {
 	}
 	c := &Cache{Names: nameset.New(o.NamesMax), mdts: o.MDTs, deferred: o.Deferred}
 	c.inodes.init(o.LargeTables)
+	c.KernelListings.init(&c.Pages, &c.kernel)
 	c.changes.init(o.MDTs)
 	c.Pages.init(o.MDTs, &c.inodes, &c.changes)
 	c.Pages.deferred = o.Deferred
@@ -244,7 +247,10 @@ func (c *Cache) LosesNames(dir fid.FID) bool { return c.sharing.losingNames.has(
 
 // MarkChanged keeps the replies that are under way about an inode out of the cache. Call it when this client's change has
 // its reply, and before the kernel learns of it.
-func (c *Cache) MarkChanged(f fid.FID) { c.changes.mark(f.Ino()) }
+func (c *Cache) MarkChanged(f fid.FID) {
+	c.changes.mark(f.Ino())
+	c.KernelListings.outdate(f)
+}
 
 // Invalidate drops the attributes of an inode that this client is about to change, so that they are requested meanwhile.
 func (c *Cache) Invalidate(f fid.FID) {

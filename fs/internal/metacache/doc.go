@@ -14,6 +14,7 @@
 //   - contended: of an inode whose lock another client has just recalled. The kernel may cache nothing of it, except a
 //     directory's name.
 //   - cached open: a handle for reading that stays open at the MDT under a cached inode's locks (opens.go).
+//   - caching handle: an open directory that the kernel lists from its page cache (kernellistings.go).
 //   - local open: an open for reading under those locks, of which the MDT does not know (localopen.go).
 //
 // # Invariants

@@ -51,7 +51,10 @@ func (c *Cache) Begin(f fid.FID, e *mdc.Entry) Request {
 func (c *Cache) Keep(r *Request, e *mdc.Entry, entry Entry) { c.keep(r, e, false, entry.key()) }
 
 // KeepChange is Keep for the reply to a change that this client has made.
-func (c *Cache) KeepChange(r *Request, e *mdc.Entry, entry Entry) { c.keep(r, e, true, entry.key()) }
+func (c *Cache) KeepChange(r *Request, e *mdc.Entry, entry Entry) {
+	c.keep(r, e, true, entry.key())
+	c.KernelListings.outdate(e.Attr.FID)
+}
 
 func (c *Cache) keep(r *Request, e *mdc.Entry, own bool, entry name) {
 	f := e.Attr.FID
@@ -176,7 +179,7 @@ func (c *Cache) BeginEntries(dir fid.FID) Request {
 // EntriesChanged caches a directory's attributes from the reply to such a request. Parallel changes get their replies in
 // any order, so the highest transno counts.
 func (c *Cache) EntriesChanged(r *Request, dir fid.FID, a *attr.Attr, transno wire.Transno) {
-	c.changes.mark(dir.Ino())
+	c.MarkChanged(dir)
 	n := r.inode
 	if n == nil {
 		return

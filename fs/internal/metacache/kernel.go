@@ -18,6 +18,8 @@ type Kernel interface {
 	DropAttr(f fid.FID, recent bool)
 	// DropEntries makes the kernel look names up again that led to child, if it may have cached them.
 	DropEntries(child fid.FID, names []Entry, cached bool)
+	// DropListing makes the kernel ask for the entries of a directory before it lists them from the start again.
+	DropListing(dir fid.FID)
 	// MayMove tells that another client has recalled the name of a directory, perhaps to rename it. It does not wait.
 	MayMove(dir fid.FID)
 	// Unused tells that a listed file is unlikely to be used after its stat, so that its inode can be freed. It does not wait.
@@ -132,8 +134,10 @@ func (c *Cache) KernelForgot(f fid.FID) {
 func (c *Cache) KernelDroppedNames() { c.kernel.namesExpired.Store(time.Now().UnixNano()) }
 
 // FreshSince is the time, in Unix nanoseconds, from which on the kernel is likely to have what it was allowed to cache.
-func (c *Cache) FreshSince() int64 {
-	return max(c.kernel.namesExpired.Load(), time.Now().Add(-freshTime).UnixNano())
+func (c *Cache) FreshSince() int64 { return c.kernel.freshSince() }
+
+func (l *kernelLink) freshSince() int64 {
+	return max(l.namesExpired.Load(), time.Now().Add(-freshTime).UnixNano())
 }
 
 // fresh reports whether the kernel is likely to have a file's only name and its attributes.

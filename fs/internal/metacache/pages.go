@@ -168,7 +168,7 @@ func (p *Pages) Read(dir fid.FID, cookie uint64, plus bool, buf []byte) (n int, 
 	}
 	switch {
 	case g == nil || len(g.data) > len(buf):
-	case !p.isCurrent(dir, g):
+	case !p.isUnchanged(dir, g.epoch, g.at):
 		p.drop(g)
 	case !plus || p.Covered(g.data, g.plus):
 		p.hits.Add(1)
@@ -179,8 +179,17 @@ func (p *Pages) Read(dir fid.FID, cookie uint64, plus bool, buf []byte) (n int, 
 	return 0, false, false
 }
 
-// isCurrent reports whether a page's names are those of its directory now.
-func (p *Pages) isCurrent(dir fid.FID, g *page) bool {
+// HasFirst reports whether a directory's first page is cached and right.
+func (p *Pages) HasFirst(dir fid.FID) bool {
+	isRight := func(g *page) bool { return g != nil && p.isUnchanged(dir, g.epoch, g.at) }
+	return isRight(p.find(dir.Ino(), 0, true)) || isRight(p.find(dir.Ino(), 0, false))
+}
+
+// holdsNames reports whether a lock covered the names in a directory when r was sent.
+func (r *Request) holdsNames() bool { return r.held&ldlm.Update != 0 }
+
+// isUnchanged reports whether a directory has the names that it had at a Request with that epoch and time, which holdsNames.
+func (p *Pages) isUnchanged(dir fid.FID, epoch uint32, at uint64) bool {
 	n := p.inodes.find(dir)
 	if n == nil {
 		return false
@@ -191,9 +200,9 @@ func (p *Pages) isCurrent(dir fid.FID, g *page) bool {
 	}
 	defer pin.Unpin()
 	n.mu.Lock()
-	ok = n.held&ldlm.Update != 0 && n.epoch == g.epoch
+	ok = n.held&ldlm.Update != 0 && n.epoch == epoch
 	n.mu.Unlock()
-	return ok && !p.changes.since(g.ino, g.at)
+	return ok && !p.changes.since(dir.Ino(), at)
 }
 
 // Covered reports whether the attributes of most entries of a page are cached. Of a page without attributes nearly all must
@@ -229,7 +238,7 @@ func (p *Pages) hasAttr(f fid.FID) bool {
 
 // keep caches a reply, if the directory's lock was held when r was sent.
 func (p *Pages) keep(r *Request, dir fid.FID, reply *mdc.Page) {
-	if r.held&ldlm.Update == 0 {
+	if !r.holdsNames() {
 		return
 	}
 	data := append([]byte(nil), reply.Buf[:reply.N]...)

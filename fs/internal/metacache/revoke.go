@@ -38,6 +38,9 @@ func (c *Cache) Revoke(f fid.FID, bits ldlm.Bits, recalled bool) (handle uint64)
 	if bits&ldlm.Update != 0 {
 		c.forgetEntriesLocked(n)
 	}
+	for _, l := range n.names {
+		c.KernelListings.lossesOf(l.entry.parent).Add(1)
+	}
 	var names []link
 	var lost kernelParts
 	if bits&ldlm.Lookup != 0 {
@@ -53,6 +56,7 @@ func (c *Cache) Revoke(f fid.FID, bits ldlm.Bits, recalled bool) (handle uint64)
 	empty := n.held == 0
 	n.mu.Unlock()
 
+	c.KernelListings.outdate(f)
 	if empty {
 		c.inodes.drop(n)
 	}
@@ -111,6 +115,7 @@ func (c *Cache) Silent(mdt *lmv.MDT) {
 		n.mu.Unlock()
 		c.kernel.invalidate(inKernel)
 	}
+	c.KernelListings.outdateAllOf(mdt)
 }
 
 // Forget drops all that an MDT's locks have covered, after these were lost. It calls beforeKernel once the cache is empty,
@@ -140,6 +145,7 @@ func (c *Cache) Forget(mdt *lmv.MDT, beforeKernel func()) {
 		c.inodes.drop(n)
 	}
 	beforeKernel()
+	c.KernelListings.outdateAllOf(mdt)
 	for _, v := range inKernel {
 		c.kernel.invalidate(v)
 	}
