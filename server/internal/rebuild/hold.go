@@ -136,7 +136,8 @@ func (p *pass) tryRange(ctx context.Context, r *heldRange, patience time.Duratio
 	for i, m := range p.members {
 		osts[i] = m.OST
 	}
-	t, err := p.pace.acquire(ctx, threadRequest{osts: osts, atMDS: !r.direct, urgent: p.h.writerWaitsFor(p.file.FID)})
+	small := r.start == 0 && p.file.SizeValid && p.file.Size <= smallBytes
+	t, err := p.pace.acquire(ctx, threadRequest{osts: osts, atMDS: !r.direct, urgent: p.h.writerWaitsFor(p.file.FID), small: small})
 	if err != nil {
 		return nil, err
 	}

@@ -18,6 +18,9 @@ const (
 	loadMemory = time.Second
 	// While applications use an OST and no rate is set, one thread works there, and rests restFactor times as long (BenchmarkRebuild).
 	restFactor = 2
+	// A file of up to smallBytes mostly waits for replies, so smallPerThread of them work in the place of that one thread.
+	smallBytes     = 256 << 10
+	smallPerThread = 8
 	// restMax bounds the rest that one range earns.
 	restMax = time.Second
 )
@@ -39,7 +42,8 @@ func (m *loadMeter) observe(now time.Time, load uint64) (busy bool) {
 
 // station is a server's part in a pacer: an OST, or the MDS. It is guarded by pacer.mu.
 type station struct {
-	running int64
+	// weight is that of the running threads.
+	running, weight int64
 	// busyUntil is how long applications count as using it. No range starts before restUntil.
 	busyUntil, restUntil time.Time
 }
@@ -49,17 +53,20 @@ type thread struct {
 	stations []*station
 	granted  chan struct{}
 	urgent   bool
+	// weight is 1 for a small file, and otherwise smallPerThread.
+	weight int64
 }
 
 // threadRequest asks for a thread at some OSTs, and with atMDS at the MDS. urgent says that an application waits for the work.
 type threadRequest struct {
-	osts          []layout.OSTIndex
-	atMDS, urgent bool
+	osts                 []layout.OSTIndex
+	atMDS, urgent, small bool
 }
 
 func (t *thread) count(n int64) {
 	for _, s := range t.stations {
 		s.running += n
+		s.weight += n * t.weight
 	}
 }
 
@@ -113,7 +120,10 @@ func (p *pacer) acquire(ctx context.Context, r threadRequest) (*thread, error) {
 func (p *pacer) enqueue(r threadRequest) *thread {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t := &thread{granted: make(chan struct{}), urgent: r.urgent}
+	t := &thread{granted: make(chan struct{}), urgent: r.urgent, weight: smallPerThread}
+	if r.small {
+		t.weight = 1
+	}
 	for _, ost := range r.osts {
 		t.stations = append(t.stations, p.stationLocked(ost))
 	}
@@ -184,7 +194,7 @@ func (p *pacer) hasRoomLocked(t *thread, now time.Time) bool {
 	}
 	for _, s := range t.stations {
 		yields := rate == 0 && now.Before(s.busyUntil)
-		if s.running >= threads || yields && s.running > 0 {
+		if s.running >= threads || yields && s.weight+t.weight > smallPerThread {
 			return false
 		}
 	}

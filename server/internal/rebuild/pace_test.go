@@ -82,6 +82,28 @@ func TestPacerYieldsAtBusyOSTsAlone(t *testing.T) {
 	})
 }
 
+func TestSmallFilesShareTheThreadOfABusyOST(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacer(2 * smallPerThread)
+		p.noteLoad(0, time.Now())
+		small := threadRequest{osts: []layout.OSTIndex{0}, small: true}
+		var sharing []*thread
+		for range smallPerThread {
+			sharing = append(sharing, p.enqueue(small))
+		}
+		large, next := fetchBetween(p, 0), p.enqueue(small)
+		for i, thread := range sharing {
+			if !runs(thread) || runs(large) || runs(next) {
+				t.Fatalf("running: small file %d %t, the large one %t, a small one behind that %t", i, runs(thread), runs(large), runs(next))
+			}
+			p.release(thread, time.Now(), 0)
+		}
+		if !runs(large) || runs(next) {
+			t.Error("the large file does not have the OST to itself")
+		}
+	})
+}
+
 func TestPacerForgetsWhoLeaves(t *testing.T) {
 	p := newPacer(1)
 	ended, cancel := context.WithCancel(t.Context())
