@@ -131,7 +131,7 @@ func (d *Dir) readLocked(ctx context.Context, cookie uint64, plus bool, fn func(
 	if cookie == 0 {
 		d.kernel.begin(d)
 	}
-	if cookie != d.at {
+	if cookie != d.at || cookie == 0 && len(d.next) == 0 && !d.pending { // A removed directory may be back from the trash.
 		d.at, d.next, d.eof, d.pending = cookie, nil, false, false
 		d.nextPage, d.told = nil, 0
 	}

@@ -28,7 +28,8 @@ func (d *Dir) CacheInKernel(isWide func() bool) bool {
 	if d.f.IsAlias() || !meta.Pages.HasFirst(d.f) || d.AtimeDue(&d.opened) || !isWide() || !meta.KernelListings.Claim(d.f) {
 		return false
 	}
-	d.kernel.claimed = d.Wide(func() bool { return true })
+	d.width.Do(func() { d.wide = true })
+	d.kernel.claimed = true
 	return true
 }
 
@@ -59,7 +60,7 @@ func (k *kernelListing) count(e *mdc.Dirent, isWarm bool) {
 // end comes before the empty reply that ends a listing of d.
 func (k *kernelListing) end(d *Dir) error {
 	if k.isCaching() && d.at == 0 {
-		return status.NotExist // Only a removed directory lacks its dots. The kernel would cache that listing in no page that could be dropped.
+		return status.NotExist // Only a removed directory lacks its dots. The kernel would cache an empty listing without a page to drop.
 	}
 	listings := &d.c.meta.KernelListings
 	if k.begun != nil && k.cold*coldShare <= k.entries {

@@ -20,7 +20,7 @@ func (f *FS) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut)
 	*out = fuse.OpenOut{Fh: fh, OpenFlags: fuse.FOPEN_KEEP_CACHE} // Otherwise the kernel drops the pages that another handle is filling.
 	if d.CacheInKernel(func() bool { return f.callers.proc.TakesWideOffsets(in.Pid) }) {
 		out.OpenFlags |= fuse.FOPEN_CACHE_DIR
-		f.callers.removers.Listed(in.Pid, d.FID().Ino())
+		f.callers.removers.Listed(in.Pid, d.FID().Ino()) // No READDIR may follow to tell that.
 	}
 	f.dirs.Store(fh, d)
 	return fuse.OK

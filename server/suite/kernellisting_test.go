@@ -68,7 +68,7 @@ func TestKernelListsOnlyUnchangedDirectories(t *testing.T) {
 		want := rewindAndList(t, dir)
 		step.before(dir)
 		for round := range 4 { // Later rounds fill the kernel's cache without a lock, or begin to before the change.
-			if round == 2 {
+			if round == 3 {
 				_, err := dir.Seek(0, io.SeekStart)
 				must(t, err)
 				_, err = dir.Readdirnames(1)

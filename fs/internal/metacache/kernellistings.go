@@ -19,7 +19,8 @@ const lossSlots = 256
 // only while it has the first page. It would mix the replies to several handles, so a directory has one caching handle at a time.
 //
 // Invariant: pages outlast that empty reply only if the directory has been unchanged under its UPDATE lock since the listing began. They are
-// dropped before the lock is released, and when this client changes the directory.
+// dropped before the lock is released, and when the MDT has acknowledged a change by this client. While write-back defers a change,
+// the kernel itself refuses the pages, by the i_version of the directory.
 type KernelListings struct {
 	pages  *Pages
 	kernel *kernelLink
@@ -92,7 +93,7 @@ func (k *KernelListings) Keep(dir fid.FID, l *KernelListing) {
 	}
 }
 
-// Drop takes a directory's pages from the kernel. The record goes last, so that nobody finds that done too early.
+// Drop takes a directory's listing from the kernel. The record goes last: a recall that finds none releases its lock at once.
 func (k *KernelListings) Drop(dir fid.FID) {
 	dropped, _ := k.kept.Load(dir)
 	if kernel := k.kernel.get(); kernel != nil {

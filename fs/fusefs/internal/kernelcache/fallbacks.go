@@ -32,6 +32,8 @@ const (
 	fallbackPauseExpired
 	// fallbackThreadNotRun: a growth gave readers that cannot be seen graceTime, for lack of a proof that they are past the last page.
 	fallbackThreadNotRun
+	// fallbackListingLate: a cached listing was left to be dropped later, because its reader keeps the first page locked.
+	fallbackListingLate
 	fallbackCount
 )
 
@@ -40,7 +42,7 @@ var fallbackNames = [fallbackCount]string{
 	fallbackSizeDeferred: "size_deferred", fallbackInodeLockBusy: "inode_lock_busy", fallbackReadRefused: "read_refused",
 	fallbackWriteRefused: "write_refused", fallbackPageLocked: "page_locked", fallbackPagesLate: "pages_late",
 	fallbackAppendUnlocked: "append_unlocked", fallbackReadAheadEnded: "read_ahead_ended", fallbackPauseExpired: "pause_expired",
-	fallbackThreadNotRun: "thread_not_run",
+	fallbackThreadNotRun: "thread_not_run", fallbackListingLate: "listing_late",
 }
 
 // fallbacks are the rows of a mount's fallback_stats.

@@ -212,8 +212,3 @@ func (n *Names) revalidate(root int, at dirName, node uint64, fileType uint32) e
 	}
 	return call.err
 }
-
-// DropListing drops the pages in which the kernel has the entries of a directory. The kernel locks none of them across a request.
-func (n *Names) DropListing(dir fid.FID) {
-	_ = n.conn.invalidate(n.Node(dir), 0, 0) // The kernel may have forgotten the directory.
-}

@@ -121,7 +121,7 @@ func (h *nameHistory) add(at dirName, links uint32, first bool) {
 
 func (h nameHistory) ambiguous() bool { return h.others > 1 }
 
-// Run purges. open are the nodes of the open files. late says that pages are still being dropped: dirty ones wait for a truncate that is held.
+// Run purges. open are the nodes that have handles. late says that pages are still being dropped: dirty ones wait for a truncate that is held.
 func (p *Purge) Run(open []uint64) (late bool, err error) {
 	c := p.cache
 	nodes, ambiguous := c.Inodes.all()
