@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	// spinTime is how long a thread asks before it sleeps: longer than one task takes from one request to its next.
-	spinTime = 400 * time.Microsecond
+	// spinTime is how long a thread asks before it sleeps. It covers a near server's reply and a task's next request. A longer wait would
+	// cost several times the wake-up that it saves.
+	spinTime = 150 * time.Microsecond
 	// crowdedTime is an absence that shows that the processor was given to somebody who has kept it. A thread that sleeps would have been woken before.
 	crowdedTime = time.Millisecond
 	// sharedTime is an absence that shows that another thread has run on the processor.
@@ -102,7 +103,7 @@ func (w *Waiter) Shares(spins int) bool {
 	return true
 }
 
-// Spin calls ready, which must not wait, until that reports true, for 400 µs at most, and lets other threads run in between. False says that the caller
+// Spin calls ready, which must not wait, until that reports true, for 150 µs at most, and lets other threads run in between. False says that the caller
 // has to sleep; ready may not have been called at all. It does not allocate.
 func (w *Waiter) Spin(ready func() bool) bool {
 	s := w.Of

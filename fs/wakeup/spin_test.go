@@ -45,6 +45,19 @@ func TestSpinningIsGivenUpWhereItDoesNotPay(t *testing.T) {
 	})
 }
 
+func TestDistantServerIsAwaitedAsleep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, spins := Waiter{Of: oneSpinner()}, 0
+		for range 1000 {
+			looks, _ := spun(&w, 200*time.Microsecond, 10*time.Microsecond)
+			spins += min(looks, 1)
+		}
+		if spins > 15 {
+			t.Errorf("%d of 1000 waits of 200 µs began with spinning", spins)
+		}
+	})
+}
+
 func TestNobodySpinsOnACrowdedMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, lost := Waiter{Of: oneSpinner()}, time.Duration(0)
