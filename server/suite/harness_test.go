@@ -565,7 +565,7 @@ func (c *cluster) addCombined(bin string, opts clusterOptions) error {
 }
 
 func (c *cluster) add(name, web string, opts clusterOptions, args []string, data ...string) {
-	opts.mount = strings.Trim(opts.mount+","+os.Getenv("STRAKE_SUITE_MOUNT"), ",")
+	opts.mount = strings.Trim(os.Getenv("STRAKE_SUITE_MOUNT")+","+opts.mount, ",") // The test's own options win.
 	if opts.mount != "" && (name == "all" || strings.HasPrefix(name, "client")) {
 		args = append(args, "-o", opts.mount)
 	}
