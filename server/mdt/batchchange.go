@@ -191,7 +191,7 @@ func (b *batch) changeInode(n *record.Inode, c *wirepb.Change) error {
 		t.Put(n)
 	case wire.ChangeAccess:
 		n.Atime = t.Now
-		t.Put(n)
+		t.PutAtime(n)
 	case wire.ChangeClose:
 		if t.Logs(changelog.Close) {
 			t.LogClose(n.FID, t.Cred.UID, t.Cred.GID)

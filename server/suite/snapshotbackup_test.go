@@ -221,6 +221,15 @@ func TestSnapshotDiffMatchesTheTrees(t *testing.T) {
 	}
 }
 
+func TestSnapshotDiffLeavesOutDeferredReads(t *testing.T) {
+	c := newCluster(t, layoutProcesses, clusterOptions{mount: "writeback"})
+	c.script(t, "mkdir -p d/listed; cd d; echo x | tee read >changed")
+	c.makeSnapshot(t, "old")
+	c.script(t, "cd d; chmod 600 changed; cat read changed; ls listed")
+	c.makeSnapshot(t, "new")
+	wantOutput(t, c.mnt+"/d", c.toolBinary(t)+" lfs snapshot diff old new", "M changed")
+}
+
 func TestSnapshotDiffAsUsersSeeIt(t *testing.T) {
 	c := newCluster(t, layoutProcesses, clusterOptions{})
 	c.script(t, `mkdir -p d/gone/sub d/moved d/back d/private d/hidden/.snapshots; cd d; chmod 700 private

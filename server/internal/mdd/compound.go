@@ -75,6 +75,15 @@ func (c *compound) index(e *env.Env) error {
 	return nil
 }
 
+// hasChanged reports whether a step before the last read has changed an inode. It is false outside of a compound transaction.
+func (c *compound) hasChanged(f fid.FID) bool {
+	if c.KV == nil {
+		return false
+	}
+	_, changed := c.values[stepKeyOf(c.t.NS.Tables.Inode, c.t.key(f))]
+	return changed
+}
+
 func (c *compound) lookup(e *env.Env, table store.Table, key []byte) ([]byte, error) {
 	switch value, changed := c.values[stepKeyOf(table, key)]; {
 	case !changed:

@@ -110,9 +110,13 @@ func (t *Txn) PutNew(n *record.Inode) {
 	t.Tx.Put(t.NS.Tables.Inode, t.key(n.FID), t.encode(n), record.AtOwnStamp, record.AtContentStamp)
 }
 
-// PutAtime adds the record of a directory or symbolic link whose access time alone has moved. The stamp stays: no operation depends on that
+// PutAtime adds the record of an inode whose access time alone has moved. The stamp stays: no operation depends on that
 // time, so none waits for its commit, and no replay is refused when a crash has lost it.
 func (t *Txn) PutAtime(n *record.Inode) {
+	if t.compound.hasChanged(n.FID) { // The record replaces earlier steps that have stamped it.
+		t.Put(n)
+		return
+	}
 	t.Tx.Put(t.NS.Tables.Inode, t.key(n.FID), t.encode(n))
 }
 
