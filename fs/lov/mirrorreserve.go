@@ -1,11 +1,15 @@
 package lov
 
-import "sync/atomic"
+import (
+	"sync/atomic"
 
-func (m *mirror) reserve(sp *span) (bool, error) {
+	"github.com/strakefs/strake/fs/extent"
+)
+
+func (m *mirror) reserve(sp *span, e extent.Extent) (bool, error) {
 	var unsaved atomic.Bool
 	err := m.prepareAny(func(i int, o *member) error {
-		some, err := o.Reserve(sp.e, sp.pin.copies.pins[i].Handle())
+		some, err := o.Reserve(e, sp.pin.copies.pins[i].Handle())
 		if some {
 			unsaved.Store(true)
 		}

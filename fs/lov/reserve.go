@@ -1,10 +1,14 @@
 package lov
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/strakefs/strake/fs/extent"
+)
 
 // reserver is a stripe that can be changed, with the calls of osc.Object for a span. They cannot be interrupted.
 type reserver interface {
-	reserve(sp *span) (unsaved bool, err error)
+	reserve(sp *span, e extent.Extent) (unsaved bool, err error)
 	saveAhead(sp *span) error
 	endReservation()
 }
@@ -25,7 +29,7 @@ func (p *pins) reserving(change func() error) error {
 	}()
 	var unsaved atomic.Bool
 	err := fanOut(stripes, func(sp *span) error {
-		some, err := sp.striped.(reserver).reserve(sp)
+		some, err := sp.striped.(reserver).reserve(sp, sp.e)
 		if some {
 			unsaved.Store(true)
 		}
@@ -34,8 +38,20 @@ func (p *pins) reserving(change func() error) error {
 	if err == nil && unsaved.Load() {
 		err = fanOut(stripes, func(sp *span) error { return sp.striped.(reserver).saveAhead(sp) })
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = change()
 	}
-	return change()
+	if err != nil && isRefusal(err) {
+		withdrawReservations(stripes)
+	}
+	return err
+}
+
+// withdrawReservations tells the OSTs that a change will not come, for which the readers of a new snapshot would wait.
+// A reservation that it cannot withdraw expires.
+func withdrawReservations(stripes []span) {
+	_ = fanOut(stripes, func(sp *span) error {
+		_, _ = sp.striped.(reserver).reserve(sp, extent.Extent{})
+		return nil
+	})
 }

@@ -120,7 +120,9 @@ func (o stripeObject) awaitKilled(ctx context.Context) error {
 
 func (o stripeObject) sync(ctx context.Context) error { return o.Sync(ctx) }
 
-func (o stripeObject) reserve(sp *span) (bool, error) { return o.Reserve(sp.e, sp.pin.Handle()) }
+func (o stripeObject) reserve(sp *span, e extent.Extent) (bool, error) {
+	return o.Reserve(e, sp.pin.Handle())
+}
 
 func (o stripeObject) saveAhead(sp *span) error { return o.SaveAhead(sp.e, sp.pin.Handle()) }
 

@@ -14,7 +14,7 @@ import (
 
 // Reserve announces a Truncate, Punch or Fallocate that makes e zeros or cuts it off, and fails if the OST lacks the room that snapshots
 // need for that. unsaved says that they need any, so that SaveAhead is due. It changes nothing, and waits as Punch does.
-// EndReservation must follow.
+// An empty e withdraws the announcement. EndReservation must follow.
 func (o *Object) Reserve(e extent.Extent, lock ldlm.Handle) (unsaved bool, err error) {
 	if !o.osc.reserves.Load() {
 		return false, nil

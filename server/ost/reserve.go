@@ -12,6 +12,7 @@ import (
 )
 
 // serveReserve prepares a truncate or a punch of several objects, so that a lack of room fails it before any of them is changed.
+// A request for no bytes withdraws the object's reservation.
 func (o *OST) serveReserve(e *env.Env, x *target.Export, c *rpc.Call) error {
 	m := wirepb.ReserveRequest{Object: scratchOf(e).fresh()}
 	if err := c.Decode(&m); err != nil {
@@ -25,6 +26,12 @@ func (o *OST) serveReserve(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return status.ReadOnly
 	}
 	ext := extent.Extent{Start: m.Start, End: m.End}
+	reply := new(wirepb.ReserveReply)
+	if ext.Empty() {
+		o.versions.undo.Withdraw(id)
+		c.Reply = reply
+		return nil
+	}
 	if err := checkRange(m.Start, 0); err != nil {
 		return err
 	}
@@ -32,7 +39,6 @@ func (o *OST) serveReserve(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	defer o.unlock(e)
-	reply := new(wirepb.ReserveReply)
 	if m.Save {
 		err = o.saveAhead(e, c, id, ext)
 	} else {

@@ -12689,7 +12689,7 @@ func (x *PunchRequest) GetLock() uint64 {
 }
 
 // ReserveRequest announces a PUNCH or a FALLOCATE that makes bytes zeros or cuts them off. It changes no byte. It fails with ENOSPC if the OST
-// lacks the room for the old bytes that snapshots need.
+// lacks the room for the old bytes that snapshots need. One for no bytes withdraws the announcement.
 type ReserveRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Object *Object                `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`

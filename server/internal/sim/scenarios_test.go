@@ -196,6 +196,12 @@ func (r *run) truncateWithoutRoom() {
 	list, err := r.mds().Snapshots(background, snapshots.Order{Verb: snapshots.List})
 	r.succeed("snapshot_list", err)
 	r.expect(list.Bytes < stripeBytes, "the failed truncates have left %d bytes in the snapshot", list.Bytes)
+	name := r.takeSnapshot()
+	began := time.Now()
+	for _, at := range paths {
+		r.checkFile(r.mounts[1], ".snapshots/"+name+"/"+at, r.model.Live[at])
+	}
+	r.expect(time.Since(began) < time.Second, "a new snapshot's reader has waited %v for the failed truncates", time.Since(began))
 }
 
 func (r *run) fillUnderHeldTrash() {

@@ -132,6 +132,13 @@ func (s *Store) Reserve(id fid.ObjectID, ext extent.Extent) {
 // Cancel ends a reservation whose change will not come.
 func (s *Store) Cancel(id fid.ObjectID, ext extent.Extent) { s.reservations.take(id, ext) }
 
+// Withdraw is Cancel for whatever bytes of the object are reserved.
+func (s *Store) Withdraw(id fid.ObjectID) {
+	s.reservations.mu.Lock()
+	defer s.reservations.mu.Unlock()
+	s.reservations.endLocked(id)
+}
+
 // SaveAhead saves the images for a change that was reserved, so that the change needs no room. It alters no version.
 func (s *Store) SaveAhead(ctx context.Context, e *env.Env, id fid.ObjectID, ext extent.Extent) error {
 	ob, err := s.ofd.Objects.Acquire(e, id)
