@@ -196,6 +196,7 @@ func TestTrashLetsOSTsLeave(t *testing.T) {
 	c.atMDS(t, 0, "lost", "del_ost", "--dryrun", "OST0002")
 	c.atMDS(t, int(unix.ENOTEMPTY), "lost", "del_ost", "OST0002")
 	c.atMDS(t, 0, "", "deactivate", "-P", "strake-OST0002")
+	c.atMDS(t, 0, "is still needed by 2 entries of the trash", "drain", "OST0002", "--mount", c.mnt)
 	c.atMDS(t, 0, "2 removed files could not be moved", "del_ost", "OST0002")
 	c.lfs(t, "trash", "restore", c.mnt+"/mirrored")
 	shell(t, c.mnt, "seq 9999 | cmp - mirrored")

@@ -161,6 +161,17 @@ func (d *draining) tell(line string) {
 	_ = d.s.out.Flush() // An error comes back from the last flush.
 }
 
+// outcome describes an OST that no live file needs. If the servers have left some files, the trash or snapshots may still need it.
+func (d *draining) outcome(serversLeftSome bool) string {
+	if serversLeftSome {
+		preview, _ := d.ost.job.run(admin.Command{Verb: admin.CheckRemove}, nil) // del_ost tells of any other obstacle.
+		if removed := preview.Users.Trash; removed != "" {
+			return d.ost.target + " is still needed by " + removed + ": keep its disk until lctl del_ost has removed it"
+		}
+	}
+	return d.ost.target + " is drained: lctl del_ost removes it. Make a new backup of the MDT afterwards: older ones still need the OST to be up or deactivated."
+}
+
 func (d *draining) run() error {
 	if _, err := d.ost.job.run(admin.Command{Verb: admin.Close}, nil); err != nil {
 		return err
@@ -186,7 +197,7 @@ func (d *draining) run() error {
 		case left == 0:
 			d.all.Store(d.moved.Load())
 			d.tell(d.far())
-			d.tell(d.ost.target + " is drained: lctl del_ost removes it. Make a new backup of the MDT afterwards: older ones still need the OST to be up or deactivated.")
+			d.tell(d.outcome(last.Moved.FilesLeft > 0))
 			return nil
 		case d.mover == nil:
 			return status.Errorf(status.NotEmpty, "the servers cannot move %d files and folders that need %s; %v", left, d.ost.target, d.noMount)
