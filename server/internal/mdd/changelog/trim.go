@@ -52,7 +52,7 @@ func (l *Log) Trim() error {
 		if err := l.purge(); err != nil {
 			return err
 		}
-		if dropped, err := l.dropIdle(); err != nil || !dropped {
+		if again, err := l.dropIdle(); err != nil || !again {
 			return err
 		}
 	}
@@ -107,12 +107,13 @@ func (l *Log) purgeSome() (more bool, err error) {
 func (l *Log) Size() int64 { return max(int64(l.series.Bytes()-l.bytesGone.Load()), 0) }
 
 // dropIdle drops the user that is the farthest behind, if the log is too large, or it has been silent for too long or is too far behind.
-func (l *Log) dropIdle() (bool, error) {
+// It reports whether there are records to purge, after which it is to be called again.
+func (l *Log) dropIdle() (again bool, err error) {
 	if !l.GC.Load() {
 		return false, nil
 	}
-	size, limit := l.Size(), l.MaxBytes.Load()
-	if size > sizeAlwaysAllowed {
+	limit := l.MaxBytes.Load()
+	if l.Size() > sizeAlwaysAllowed {
 		s, err := l.o.Device.Statfs()
 		if err != nil {
 			return false, err
@@ -122,6 +123,10 @@ func (l *Log) dropIdle() (bool, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.cleared.Load() >= l.first { // The size includes records that no user holds back any more.
+		return true, nil
+	}
+	size := l.Size()
 	last, idlest := l.series.Last(), -1
 	for i := range l.users {
 		if u := &l.users[i]; u.done < last && (idlest < 0 || u.behind(&l.users[idlest])) {
