@@ -123,11 +123,7 @@ func (d *drain) execute(ctx context.Context, c admin.Command, report func(admin.
 	case admin.Open:
 		return d.setOpen(ctx, true)
 	case admin.Count:
-		users, err := userScan(d.indexedUsers).count(ctx, report)
-		if err == nil && users.Files+users.Directories == 0 && d.unfinished.Swap(false) {
-			d.note("was drained of its files")
-		}
-		return err
+		return d.count(ctx, report)
 	case admin.List:
 		return d.list(ctx, c.After, report)
 	case admin.Move:
@@ -198,9 +194,19 @@ func (d *drain) preview(ctx context.Context, report func(admin.Progress)) error 
 	if err := d.removable(ctx, report); err != nil {
 		return err
 	}
-	left, err := d.leftovers(ctx)
-	if len(left) > 0 {
-		report(admin.Progress{Users: admin.Users{Trash: d.describe(left)}})
+	_, err := d.reportLeftovers(ctx, d.allUsers, report)
+	return err
+}
+
+// count reports how many live files need the OST. If none does, it reports what the trash and the snapshots have there.
+func (d *drain) count(ctx context.Context, report func(admin.Progress)) error {
+	users, err := userScan(d.indexedUsers).count(ctx, report)
+	if err != nil || users.Files+users.Directories > 0 {
+		return err
+	}
+	found, err := d.reportLeftovers(ctx, d.indexedUsers, report)
+	if err == nil && !found && d.unfinished.Swap(false) {
+		d.note("was drained of its files")
 	}
 	return err
 }

@@ -25,9 +25,9 @@ type leftover struct {
 }
 
 // leftovers returns those with objects on the OST. It fails if any other file has one.
-func (d *drain) leftovers(ctx context.Context) (list []leftover, err error) {
+func (d *drain) leftovers(ctx context.Context, scan userScan) (list []leftover, err error) {
 	var users []mdt.User
-	err = d.allUsers(ctx, fid.FID{}, func(u mdt.User) bool {
+	err = scan(ctx, fid.FID{}, func(u mdt.User) bool {
 		users = append(users, u)
 		return u.Trashed || u.Kept
 	})
@@ -53,12 +53,20 @@ func (d *drain) leftovers(ctx context.Context) (list []leftover, err error) {
 	return list, nil
 }
 
+func (d *drain) reportLeftovers(ctx context.Context, scan userScan, report func(admin.Progress)) (found bool, err error) {
+	left, err := d.leftovers(ctx, scan)
+	if len(left) > 0 {
+		report(admin.Progress{Users: admin.Users{Trash: d.describe(left)}})
+	}
+	return len(left) > 0, err
+}
+
 // clearLeftovers moves the leftovers, and refuses an OST that has some afterwards. It purges them only if the OST is deactivated, and
 // neither the trash nor a snapshot can read any of them without it.
 func (d *drain) clearLeftovers(ctx context.Context, report func(admin.Progress)) error {
 	var purged []leftover
 	for moved := false; ; moved = true {
-		left, err := d.leftovers(ctx)
+		left, err := d.leftovers(ctx, d.allUsers)
 		if err != nil || len(left) == 0 {
 			return err
 		}

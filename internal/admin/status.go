@@ -86,7 +86,9 @@ func (s *Status) Drained() bool {
 	switch s.Command.Verb {
 	case Move:
 		return s.Moved.FilesLeft == 0
-	case Count, CheckRemove, Remove:
+	case Count, CheckRemove:
+		return s.Users == Users{}
+	case Remove:
 		return s.Users.Files == 0 && s.Users.Directories == 0
 	}
 	return false

@@ -74,6 +74,8 @@ func (s *Server) addOrders(v *siteTarget, o *overview, closed bool) {
 		if last.State == admin.Complete && last.Command.Verb == admin.Move {
 			v.Detail = fmt.Sprintf("Files that the servers could not move: %d (%s). lctl drain %s also tries through a mount.",
 				last.Moved.FilesLeft, printable(last.Moved.Why), v.Name)
+		} else if last.Users.Trash != "" {
+			v.Detail = "Still needed by " + printable(last.Users.Trash)
 		}
 	}
 	if last.Err != nil {

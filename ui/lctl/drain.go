@@ -25,8 +25,9 @@ The servers copy the objects; those of an OST that is down come from the files' 
 mount on this host, as with lfs migrate.
 
 What cannot be moved that way either is named with the reason, and the exit status is 39: a file that is written without a pause,
-is immutable, or was removed and is still open; a folder whose default layout names the OST. With status 0 nothing needs the OST any
-more, and lctl del_ost removes it. The servers continue a drain after a restart or a failover.`
+is immutable, or was removed and is still open; a folder whose default layout names the OST. With status 0 no live file needs the
+OST; the last line says whether the trash or a snapshot does. lctl del_ost then removes it. The servers continue a drain after a
+restart or a failover.`
 
 const (
 	// drainPasses is how often the files are gone through: those that were renamed or written at their turn get another.
@@ -69,12 +70,6 @@ func (s *session) leavingOST(args []string) (o leavingOST, err error) {
 		err = status.Errorf(status.NoDevice, "%s is not part of the file system: see lfs osts", o.target)
 	}
 	return o, err
-}
-
-// count is how many files and folders need the OST.
-func (o leavingOST) count() (int64, error) {
-	last, err := o.job.run(admin.Command{Verb: admin.Count}, nil)
-	return last.Users.Files + last.Users.Directories, err
 }
 
 // each calls fn with the FID of everything that needs the OST.
@@ -161,13 +156,10 @@ func (d *draining) tell(line string) {
 	_ = d.s.out.Flush() // An error comes back from the last flush.
 }
 
-// outcome describes an OST that no live file needs. If the servers have left some files, the trash or snapshots may still need it.
-func (d *draining) outcome(serversLeftSome bool) string {
-	if serversLeftSome {
-		preview, _ := d.ost.job.run(admin.Command{Verb: admin.CheckRemove}, nil) // del_ost tells of any other obstacle.
-		if removed := preview.Users.Trash; removed != "" {
-			return d.ost.target + " is still needed by " + removed + ": keep its disk until lctl del_ost has removed it"
-		}
+// outcome describes an OST that no live file needs. The trash or snapshots may still need it.
+func (d *draining) outcome(users admin.Users) string {
+	if users.Trash != "" {
+		return d.ost.target + " is still needed by " + users.Trash + ": keep its disk until lctl del_ost has removed it"
 	}
 	return d.ost.target + " is drained: lctl del_ost removes it. Make a new backup of the MDT afterwards: older ones still need the OST to be up or deactivated."
 }
@@ -190,14 +182,15 @@ func (d *draining) run() error {
 		return bar(min(float64(d.moved.Load())/float64(max(d.all.Load(), 1)), 1)) + " " + d.far()
 	})()
 	for pass := 0; ; pass++ {
-		left, err := d.ost.count()
+		counted, err := d.ost.job.run(admin.Command{Verb: admin.Count}, nil)
+		left := counted.Users.Files + counted.Users.Directories
 		switch {
 		case err != nil:
 			return err
 		case left == 0:
 			d.all.Store(d.moved.Load())
 			d.tell(d.far())
-			d.tell(d.outcome(last.Moved.FilesLeft > 0))
+			d.tell(d.outcome(counted.Users))
 			return nil
 		case d.mover == nil:
 			return status.Errorf(status.NotEmpty, "the servers cannot move %d files and folders that need %s; %v", left, d.ost.target, d.noMount)
