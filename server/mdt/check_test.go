@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -133,6 +134,7 @@ func inTime(t *testing.T, d time.Duration, fn func()) {
 	select {
 	case <-done:
 	case <-ctx.Done():
+		debug.SetTraceback("all")
 		panic("operations wait for each other")
 	}
 }
@@ -176,13 +178,13 @@ func TestCrossRenamesDoNotDeadlock(t *testing.T) {
 	}
 	dirs = append(dirs, fid.Root)
 	var moved atomic.Int64
-	inTime(t, time.Minute, func() {
-		var wg sync.WaitGroup
-		for i := range 8 {
-			wg.Go(func() {
-				rnd := rand.New(rand.NewPCG(uint64(i), uint64(time.Now().UnixNano())))
-				names := []string{"x", "y", "top0", "top1", "top2", "top3"}
-				for range renames {
+	var wg sync.WaitGroup
+	for i := range 8 {
+		wg.Go(func() {
+			rnd := rand.New(rand.NewPCG(uint64(i), uint64(time.Now().UnixNano())))
+			names := []string{"x", "y", "top0", "top1", "top2", "top3"}
+			for range renames {
+				inTime(t, time.Minute, func() { // A limit for all together would take a busy host for a deadlock.
 					_, err := cl.rename(root, dirs[rnd.IntN(5)], names[rnd.IntN(6)], dirs[rnd.IntN(5)], names[rnd.IntN(6)], uint32(rnd.IntN(2))*mdd.RenameExchange)
 					if err == nil {
 						moved.Add(1)
@@ -191,11 +193,11 @@ func TestCrossRenamesDoNotDeadlock(t *testing.T) {
 						_, _ = cl.unlink(root, dirs[rnd.IntN(5)], names[rnd.IntN(2)], true)
 						_, _ = cl.make(root, dirs[rnd.IntN(5)], names[rnd.IntN(2)], dir|0o755)
 					}
-				}
-			})
-		}
-		wg.Wait()
-	})
+				})
+			}
+		})
+	}
+	wg.Wait()
 	if moved.Load() < 100 {
 		t.Errorf("only %d renames succeeded", moved.Load())
 	}
