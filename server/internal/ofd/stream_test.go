@@ -42,11 +42,12 @@ func TestOnlyLargeWritesOfLongObjectsAreStreams(t *testing.T) {
 		object, off, size int64
 		stream            bool
 	}{
-		{0, 2<<20 - 1, streamBytes, false}, {0, 2 << 20, streamBytes - 1, false}, {0, 2 << 20, streamBytes, true},
-		{2 << 20, 0, streamBytes, false}, {2<<20 + 1, 0, streamBytes - 1, false}, {2<<20 + 1, 0, streamBytes, true},
+		{0, 4<<20 - 1, streamBytes, false}, {0, 4 << 20, streamBytes - 1, false}, {0, 4 << 20, streamBytes, true},
+		{4 << 20, 0, streamBytes, false}, {4<<20 + 1, 0, streamBytes - 1, false}, {4<<20 + 1, 0, streamBytes, true},
+		{0, 0, 512<<10 - 1, false}, {0, 0, 512 << 10, true},
 	} {
 		h := &streamed{stream: !c.stream}
-		if err := writeFile(h, c.object, make([]byte, c.size), c.off, 2); err != nil || h.stream != c.stream {
+		if err := writeFile(h, c.object, make([]byte, c.size), c.off, 4); err != nil || h.stream != c.stream {
 			t.Errorf("%+v: stream %v, %v", c, h.stream, err)
 		}
 	}
