@@ -34,6 +34,9 @@ func ReadBufferSize(body []byte) int {
 	if length == 0 || length > BulkMax {
 		return BulkMax
 	}
+	if offset == Scattered { // Its last run may have a part of a page at each end.
+		return int(min(length+2*SumPage, BulkMax))
+	}
 	pages := (offset%SumPage + length + SumPage - 1) / SumPage
 	return int(min(pages*SumPage, BulkMax))
 }

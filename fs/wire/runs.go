@@ -20,12 +20,18 @@ const (
 	Scattered = ^uint64(0)
 )
 
-// AppendRun adds a run to those of a scattered write.
+// FeatureScatteredReads says that the OST serves ReadRequest.runs, in the same form. The reply's bulk ends where the object does.
+const FeatureScatteredReads Features = 1 << 30
+
+// ScatteredReadMax bounds the bytes of a scattered read.
+const ScatteredReadMax = 1 << 20
+
+// AppendRun adds a run to those of a scattered read or write.
 func AppendRun(runs []byte, e extent.Extent) []byte {
 	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint64(runs, e.Start), uint32(e.Len()))
 }
 
-// ParseRuns appends to list where the size bytes of a write belong, given its offset and runs: one extent at least. The error is of kind
+// ParseRuns appends to list where the size bytes of a read or write belong, given its offset and runs: one extent at least. The error is of kind
 // Protocol, or FileTooBig for bytes behind the largest offset.
 func ParseRuns(list []extent.Extent, offset uint64, runs []byte, size int) ([]extent.Extent, error) {
 	if len(runs) == 0 {
@@ -35,7 +41,7 @@ func ParseRuns(list []extent.Extent, offset uint64, runs []byte, size int) ([]ex
 		return append(list, extent.Extent{Start: offset, End: offset + uint64(size)}), nil
 	}
 	if offset != Scattered || len(runs)%runBytes != 0 || len(runs) > RunsMax*runBytes {
-		return list, status.Errorf(status.Protocol, "a write at %d with %d bytes of runs", offset, len(runs))
+		return list, status.Errorf(status.Protocol, "a request at %d with %d bytes of runs", offset, len(runs))
 	}
 	var end, sum uint64
 	for ; len(runs) > 0; runs = runs[runBytes:] {

@@ -72,7 +72,7 @@ type grants struct {
 func (o *OST) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.QuotaFree, r.QuotaEpoch = o.limits.slave.Free()
 	r.Features |= uint64(wire.FeatureRuns | wire.FeatureSums | wire.FeatureFence | wire.FeatureMirror | wire.FeatureFetch | wire.FeatureSnapshots)
-	r.Features |= uint64(wire.FeatureErasure | wire.FeatureReserveHistory)
+	r.Features |= uint64(wire.FeatureErasure | wire.FeatureReserveHistory | wire.FeatureScatteredReads)
 	if o.o.Neighbour != nil {
 		r.Features |= uint64(wire.FeaturePoll)
 	}

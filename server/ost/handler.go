@@ -24,7 +24,7 @@ type handler struct{ o *OST }
 type scratch struct {
 	read      wirepb.ReadRequest
 	write     wirepb.WriteRequest
-	runs      []extent.Extent // of write
+	runs      []extent.Extent // of read or write
 	punch     wirepb.PunchRequest
 	allocate  wirepb.FallocateRequest
 	seek      wirepb.SeekRequest

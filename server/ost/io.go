@@ -34,10 +34,7 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 	if err != nil {
 		return err
 	}
-	if m.Length > wire.BulkMax {
-		return status.Errorf(status.Protocol, "a read of %d bytes, at most %d", m.Length, wire.BulkMax)
-	}
-	if err := checkRange(m.Offset, uint64(m.Length)); err != nil {
+	if err := sc.parseRead(); err != nil {
 		return err
 	}
 	limited, err := o.rates.await(e, x, c, int(m.Length))
@@ -45,7 +42,7 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	start := time.Now()
-	w := wanted{id: id, ext: extent.Extent{Start: m.Offset, End: m.Offset + uint64(m.Length)}, lock: m.Lock}
+	w := wanted{id: id, ext: sc.span(), lock: m.Lock}
 	if err := o.lock(c.Context(), e, x, w); err != nil {
 		return err
 	}
@@ -60,12 +57,9 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 	}
 	defer ob.close()
 	size := ob.size()
-	n := int(min(uint64(m.Length), size-min(size, m.Offset)))
-	ext := extent.Extent{Start: m.Offset, End: m.Offset + uint64(n)}
-	if n > 0 && !o.replyFromFile(e, c, ob.live, ext, m.Lock != 0) {
-		if err := o.replyFromBuffer(e, c, ob, ext, x.Index); err != nil {
-			return err
-		}
+	n, err := o.replyWithBytes(e, c, ob, size, x.Index)
+	if err != nil {
+		return err
 	}
 	sc.readReply.Reset()
 	sc.readReply.Size = size
@@ -78,6 +72,20 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 	o.stats.readTime.Observe(time.Since(start))
 	o.countBytes(e, jobReadBytes, jobRead, n, start)
 	return nil
+}
+
+// replyWithBytes sets the bulk of the reply to a READ, and returns its length. size is the object's.
+func (o *OST) replyWithBytes(e *env.Env, c *rpc.Call, ob readable, size uint64, client uint32) (int, error) {
+	m := &scratchOf(e).read
+	if len(m.Runs) > 0 {
+		return replyWithRuns(e, c, ob, size, client)
+	}
+	n := int(min(uint64(m.Length), size-min(size, m.Offset)))
+	ext := extent.Extent{Start: m.Offset, End: m.Offset + uint64(n)}
+	if n == 0 || o.replyFromFile(e, c, ob.live, ext, m.Lock != 0) {
+		return n, nil
+	}
+	return n, o.replyFromBuffer(e, c, ob, ext, client)
 }
 
 // replyFromFile lets a read's bytes go from the host's page cache to the client, and reports whether it could. The client
@@ -157,7 +165,7 @@ func (o *OST) serveWrite(e *env.Env, x *target.Export, c *rpc.Call) error {
 	return o.updateLVB(e, id, false)
 }
 
-// span reaches from the first byte of a write to its last.
+// span reaches from the first byte of a read or write to its last.
 func (sc *scratch) span() extent.Extent {
 	return extent.Extent{Start: sc.runs[0].Start, End: sc.runs[len(sc.runs)-1].End}
 }

@@ -12130,6 +12130,8 @@ type ReadRequest struct {
 	Object *Object                `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
 	Offset uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	Length uint32                 `protobuf:"varint,3,opt,name=length,proto3" json:"length,omitempty"`
+	// runs names the parts of a scattered read, which have length bytes together. Only for an OST with FeatureScatteredReads.
+	Runs []byte `protobuf:"bytes,4,opt,name=runs,proto3" json:"runs,omitempty"`
 	// lock is a lock of the sender, by the server's handle, that covers bytes of the request; 0: the server takes one of its
 	// own for as long as the request runs.
 	Lock          uint64 `protobuf:"fixed64,30,opt,name=lock,proto3" json:"lock,omitempty"`
@@ -12186,6 +12188,13 @@ func (x *ReadRequest) GetLength() uint32 {
 		return x.Length
 	}
 	return 0
+}
+
+func (x *ReadRequest) GetRuns() []byte {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
 }
 
 func (x *ReadRequest) GetLock() uint64 {
@@ -17297,11 +17306,12 @@ const file_wire_proto_rawDesc = "" +
 	"layout_gen\x18\x12 \x01(\rR\tlayoutGen\x12\x12\n" +
 	"\x04user\x18\x13 \x01(\rR\x04user\x12\x1d\n" +
 	"\n" +
-	"user_group\x18< \x01(\rR\tuserGroup\"~\n" +
+	"user_group\x18< \x01(\rR\tuserGroup\"\x92\x01\n" +
 	"\vReadRequest\x12+\n" +
 	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x16\n" +
 	"\x06length\x18\x03 \x01(\rR\x06length\x12\x12\n" +
+	"\x04runs\x18\x04 \x01(\fR\x04runs\x12\x12\n" +
 	"\x04lock\x18\x1e \x01(\x06R\x04lock\"9\n" +
 	"\tReadReply\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x18\n" +

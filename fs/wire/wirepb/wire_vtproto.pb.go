@@ -10458,6 +10458,13 @@ func (m *ReadRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xf1
 	}
+	if len(m.Runs) > 0 {
+		i -= len(m.Runs)
+		copy(dAtA[i:], m.Runs)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Runs)))
+		i--
+		dAtA[i] = 0x22
+	}
 	if m.Length != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Length))
 		i--
@@ -17437,7 +17444,9 @@ var vtprotoPool_ReadRequest = sync.Pool{
 func (m *ReadRequest) ResetVT() {
 	if m != nil {
 		m.Object.ReturnToVTPool()
+		f0 := m.Runs[:0]
 		m.Reset()
+		m.Runs = f0
 	}
 }
 func (m *ReadRequest) ReturnToVTPool() {
@@ -22725,6 +22734,10 @@ func (m *ReadRequest) SizeVT() (n int) {
 	}
 	if m.Length != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Length))
+	}
+	l = len(m.Runs)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	if m.Lock != 0 {
 		n += 10
@@ -51061,6 +51074,40 @@ func (m *ReadRequest) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 4:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Runs", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Runs = append(m.Runs[:0], dAtA[iNdEx:postIndex]...)
+			if m.Runs == nil {
+				m.Runs = []byte{}
+			}
+			iNdEx = postIndex
 		case 30:
 			if wireType != 1 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Lock", wireType)
