@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/osc"
 )
 
 // This file recognises streams and strides among the reads of an open file, and decides how far to read ahead. The kernel's own window is
@@ -14,10 +15,9 @@ import (
 const (
 	// aheadStep is the largest READ that reads ahead.
 	aheadStep = 1 << 20
-	// strideReadMax is the largest read in strides that is read ahead for. aheadAfter equal strides open the window, and it has aheadStrides.
+	// strideReadMax is the largest read in strides that is read ahead for. aheadAfter equal strides open the window.
 	strideReadMax = 256 << 10
 	aheadAfter    = 2
-	aheadStrides  = 8
 	// streamsMax bounds the streams that one open file is followed in, as of threads that share a descriptor.
 	streamsMax = 4
 	// paceTime bounds a window to what its stream has read in so long, or a slow reader would find the runs expired.
@@ -27,11 +27,20 @@ const (
 // Reader is what is known of how an open file is read. Its zero value knows nothing. Safe for concurrent use.
 type Reader struct {
 	mu sync.Mutex
-	// streams is nil before the second read, which most files never get. The one read last comes first. guarded by mu
-	streams *[streamsMax]stream
-	strides strides // guarded by mu
+	// first is the first read. history is nil before the second, which most files never get. guarded by mu
+	first   extent.Extent
+	history *readHistory
 	// reads counts all reads. guarded by mu
 	reads int
+}
+
+// readHistory is the patterns among the reads of an open file.
+type readHistory struct {
+	// streams begins with the one that was read last.
+	streams [streamsMax]stream
+	strides strides
+	// batches has the runs of the last two batches of records.
+	batches [2][]osc.Records
 }
 
 // stream is a run of reads in order.
@@ -54,9 +63,8 @@ type aheadPlan struct {
 	// window is to be read in pieces that end at multiples of piece.
 	window extent.Extent
 	piece  uint64
-	// The records of strides up to this one are to be read, behind those that were started.
-	strides    strides
-	lastRecord uint64
+	// records is a batch for a reader in strides.
+	records []extent.Extent
 	// streamBytes is stream.bytes of the read's stream.
 	streamBytes uint64
 	consecutive bool
@@ -120,44 +128,34 @@ func (s *stream) advance(window uint64) (next extent.Extent, piece uint64) {
 func (r *Reader) next(read extent.Extent, paged bool, perFile uint64) (plan aheadPlan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	last := r.strides.last
-	r.strides.add(read, paged)
-	if last.Empty() {
+	if r.first.Empty() {
+		r.first = read
 		return aheadPlan{streamBytes: read.Len()}
 	}
-	if r.streams == nil {
-		r.streams = &[streamsMax]stream{newStream(last)}
+	if r.history == nil {
+		r.history = &readHistory{streams: [streamsMax]stream{newStream(r.first)}}
+		r.history.strides.begin(r.first)
 	}
+	series := &r.history.strides
+	series.add(read, paged)
 	s := r.streamOfLocked(read, paged)
 	r.reads++
 	s.lastRead = r.reads
 	plan.streamBytes = s.bytes
-	plan.consecutive = s.reads > 1
-	if plan.consecutive {
+	plan.consecutive = s.reads > 1 || series.steps > 1
+	if series.isEstablished() { // With short gaps it passes for a stream too.
+		plan.records = series.nextBatch(perFile)
+	} else if s.reads > 1 {
 		plan.window, plan.piece = s.advance(min(s.window(paged), perFile/r.liveStreamsLocked()))
-		r.strides = strides{first: read.Start, last: read}
-		return plan
 	}
-	plan.consecutive = r.strides.steps > 1
-	plan.strides = r.strides
-	plan.lastRecord = r.strides.window(perFile)
-	// Each record is started once. A later estimate of it would differ by a page, which would take a request of its own.
-	r.strides.started = max(r.strides.started, plan.lastRecord)
 	return plan
-}
-
-// retryRecords notes that only so many of the planned records were started.
-func (r *Reader) retryRecords(started uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.strides.started = min(r.strides.started, started)
 }
 
 // liveStreamsLocked counts the streams that share the file's limit: those that have gone on lately.
 func (r *Reader) liveStreamsLocked() (count uint64) {
 	const lately = 16 * streamsMax
-	for i := range r.streams {
-		if s := &r.streams[i]; s.reads > 1 && r.reads-s.lastRead < lately {
+	for i := range r.history.streams {
+		if s := &r.history.streams[i]; s.reads > 1 && r.reads-s.lastRead < lately {
 			count++
 		}
 	}
@@ -167,24 +165,24 @@ func (r *Reader) liveStreamsLocked() (count uint64) {
 // streamOfLocked adds a read to its stream, which may be a new one, and moves that to the front.
 func (r *Reader) streamOfLocked(read extent.Extent, paged bool) *stream {
 	s, place := newStream(read), streamsMax-1
-	for i := range r.streams {
-		if r.streams[i].continues(read, paged) {
-			s, place = r.streams[i], i
+	for i := range r.history.streams {
+		if r.history.streams[i].continues(read, paged) {
+			s, place = r.history.streams[i], i
 			s.add(read, time.Now())
 			break
 		}
 	}
-	copy(r.streams[1:place+1], r.streams[:place])
-	r.streams[0] = s
-	return &r.streams[0]
+	copy(r.history.streams[1:place+1], r.history.streams[:place])
+	r.history.streams[0] = s
+	return &r.history.streams[0]
 }
 
 // retryFrom notes that a planned window was started only up to an offset. The stream's next read goes on there.
 func (r *Reader) retryFrom(window extent.Extent, off uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for i := range r.streams {
-		if s := &r.streams[i]; s.upTo == window.End {
+	for i := range r.history.streams {
+		if s := &r.history.streams[i]; s.upTo == window.End {
 			s.upTo = off
 		}
 	}
@@ -194,5 +192,5 @@ func (r *Reader) retryFrom(window extent.Extent, off uint64) {
 func (r *Reader) InStream() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.streams != nil && r.streams[0].reads > 1
+	return r.history != nil && r.history.streams[0].reads > 1
 }

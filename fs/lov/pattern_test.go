@@ -12,7 +12,7 @@ func plannedBytes(offsets []uint64, size uint64, paged bool, perFile uint64) (to
 	var r Reader
 	for _, off := range offsets {
 		plan := r.next(extent.Extent{Start: off, End: off + size}, paged, perFile)
-		total += (plan.lastRecord - plan.strides.started) * size
+		total += uint64(len(plan.records)) * size
 		if !plan.window.Empty() {
 			total += plan.window.Len()
 			furthest = max(furthest, plan.window.End-(off+size))

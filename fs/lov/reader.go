@@ -24,6 +24,21 @@ type readAheadStats struct {
 	pages, notConsecutive, noMemory, noLock, busy atomic.Int64
 }
 
+// countFailure counts bytes that could not be read ahead for now, and reports whether the result says so.
+func (st *readAheadStats) countFailure(result osc.Ahead, e extent.Extent) (failed bool) {
+	switch result {
+	case osc.AheadNoLock:
+		st.noLock.Add(pagesOf(e.Len()))
+	case osc.AheadNoMemory:
+		st.noMemory.Add(pagesOf(e.Len()))
+	case osc.AheadBusy:
+		st.busy.Add(pagesOf(e.Len()))
+	default:
+		return false
+	}
+	return true
+}
+
 // SetReadAhead sets the limits. A set begins with none: nothing is read ahead.
 func (s *Set) SetReadAhead(l ReadAhead) { s.limits.Store(&l) }
 
@@ -77,14 +92,8 @@ func (v *view) readAhead(e extent.Extent, h *How) (keepLimit int64) {
 	if _, single := v.singleChunk(e.Start, e.Len()); ask.Keep && single == nil { // readOne keeps what it reads by itself.
 		v.startReads(e, ask, false)
 	}
-	// An estimated record has a page that nobody may read. Only a kept run gives way to others before all of it was read.
-	strided := osc.AheadAsk{Limit: limits.Max, Keep: ask.Keep || ahead.strides.uneven, Strided: true}
-	for started := ahead.strides.started; started < ahead.lastRecord; started++ {
-		record := ahead.strides.record(started + 1)
-		if !v.startReads(extent.Extent{Start: record.Start, End: min(record.End, fileEnd)}, strided, false) {
-			r.retryRecords(started)
-			break
-		}
+	if len(ahead.records) > 0 && ahead.records[0].Start < fileEnd {
+		r.replaceRecords(v.startRecords(ahead.records, limits.Max, !h.Sole))
 	}
 	for start := ahead.window.Start; start < min(ahead.window.End, fileEnd); {
 		end := min((start/ahead.piece+1)*ahead.piece, fileEnd)
@@ -123,20 +132,11 @@ func (v *view) startReads(e extent.Extent, ask osc.AheadAsk, locks bool) (starte
 	started = true
 	v.eachReader(e, func(o *osc.Object, part extent.Extent) bool {
 		ask.Extent = part
-		switch o.StartRead(ask) {
-		case osc.AheadNoLock:
-			st.noLock.Add(pagesOf(part.Len()))
-			if locks {
-				o.LockAhead()
-			}
-			started = false
-		case osc.AheadNoMemory:
-			st.noMemory.Add(pagesOf(part.Len()))
-			started = false
-		case osc.AheadBusy:
-			st.busy.Add(pagesOf(part.Len()))
-			started = false
+		result := o.StartRead(ask)
+		if result == osc.AheadNoLock && locks {
+			o.LockAhead()
 		}
+		started = !st.countFailure(result, part)
 		return started
 	})
 	return started

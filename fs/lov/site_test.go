@@ -222,7 +222,7 @@ func (x *siteOST) Connect(_ context.Context, conn *rpc.Conn, r *wirepb.ConnectRe
 	}
 	return s, &wirepb.ConnectReply{Version: wire.Version, Generation: s.gen, Instance: x.instance, MaxRpcsInFlight: 8,
 		Recovered: again, Grant: 1 << 30, BrwSize: 4 << 20, Recovering: x.recovering > 0, QuotaEpoch: x.quotaEpoch.Load(),
-		LockTimeoutMsec: uint32(x.limits.LockTimeout / time.Millisecond)}, nil
+		LockTimeoutMsec: uint32(x.limits.LockTimeout / time.Millisecond), Features: uint64(wire.FeatureScatteredReads)}, nil
 }
 
 func (s *siteSession) LastCommitted() wire.Transno { return 0 }
@@ -333,7 +333,11 @@ func (x *siteOST) data(e *env.Env, locks *lockd.Server, cl *lockd.Client, c *rpc
 		if err := c.Decode(m); err != nil {
 			return err
 		}
-		body, g = m, guarded{m.Object, m.Lock, ldlm.PR, extent.Extent{Start: m.Offset, End: m.Offset + uint64(m.Length)}}
+		runs, err := wire.ParseRuns(nil, m.Offset, m.Runs, int(m.Length))
+		if err != nil {
+			return err
+		}
+		body, g = m, guarded{m.Object, m.Lock, ldlm.PR, extent.Extent{Start: runs[0].Start, End: runs[len(runs)-1].End}}
 	case wire.OpWrite:
 		m := new(wirepb.WriteRequest)
 		if err := c.Decode(m); err != nil {
@@ -424,9 +428,10 @@ func (x *siteOST) run(body rpc.Message, c *rpc.Call) error {
 	case *wirepb.ReadRequest:
 		o := x.object(m.Object)
 		c.Reply = &wirepb.ReadReply{Size: uint64(len(o.data))}
-		if m.Offset < uint64(len(o.data)) {
-			b := o.data[m.Offset:min(uint64(len(o.data)), m.Offset+uint64(m.Length))]
-			c.ReplyBulk = append([]byte(nil), b...)
+		runs, _ := wire.ParseRuns(nil, m.Offset, m.Runs, int(m.Length)) // data has checked them.
+		size := uint64(len(o.data))
+		for _, run := range runs {
+			c.ReplyBulk = append(c.ReplyBulk, o.data[min(run.Start, size):min(run.End, size)]...)
 		}
 	case *wirepb.WriteRequest:
 		if x.empty.Load() || x.refusal != nil {

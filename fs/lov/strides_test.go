@@ -18,8 +18,8 @@ func TestUnalignedStridesAreReadOnce(t *testing.T) {
 		t.Skip("with larger pages these records are a stream")
 	}
 	s := newSite(t, siteOptions{osts: 1})
-	reader, writer := s.join(osc.Options{AheadWait: 1}), s.join(osc.Options{})
-	reader.set.SetReadAhead(lov.ReadAhead{Max: 2 << 20, PerFile: 1 << 20}) // Far less than is read.
+	reader, writer := s.join(osc.Options{}), s.join(osc.Options{})
+	reader.set.SetReadAhead(lov.ReadAhead{Max: 4 << 20, PerFile: 2 << 20}) // Far less than is read.
 	want := make([]byte, records*stride)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(want) // It never fails.
 	mustWrite(t, writer.open(7, 1), want, 0, false)
@@ -36,7 +36,34 @@ func TestUnalignedStridesAreReadOnce(t *testing.T) {
 	}
 	requests, ahead := s.osts[0].count(wire.OpRead), reader.oscs[0].AheadHits()
 	t.Logf("%d records took %d requests, and %d of %d bytes were read ahead", records, requests, ahead, total)
-	if requests > records*11/10 || ahead < total*9/10 {
-		t.Error("want about one request for each record, ahead of its reader")
+	if requests > records/8 || ahead < total*9/10 {
+		t.Error("want many records in each request, ahead of their reader")
+	}
+}
+
+func TestRecordsThatWereReadAheadFollowChanges(t *testing.T) {
+	const record, stride, records = 1000, 9000, 300
+	for _, keep := range []bool{false, true} {
+		s := newSite(t, siteOptions{osts: 2})
+		reader := s.join(osc.Options{})
+		reader.set.SetReadAhead(lov.ReadAhead{Max: 8 << 20, PerFile: 1 << 20})
+		files := []*lov.File{reader.open(7, 2), s.join(osc.Options{}).open(7, 2)}
+		want := bytes.Repeat([]byte{1}, records*stride)
+		mustWrite(t, files[1], want, 0, false)
+		how := lov.How{Reader: new(lov.Reader), Keep: keep}
+		for i := range records {
+			offset := uint64(i * stride)
+			if turn := i / 30; i%30 == 29 { // Either client writes the next record, through its cache or past it.
+				want[offset] = 2
+				mustWrite(t, files[turn%2], []byte{2}, offset, turn%4 < 2)
+			}
+			got := make([]byte, record)
+			if _, err := files[0].Read(bg, got, offset, &how); err != nil || !bytes.Equal(got, want[offset:][:record]) {
+				t.Fatalf("record %d differs: %v", i, err)
+			}
+		}
+		if reader.oscs[0].AheadHits() == 0 {
+			t.Error("nothing was read ahead")
+		}
 	}
 }

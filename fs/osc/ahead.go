@@ -27,6 +27,8 @@ const (
 	AheadNoMemory
 	AheadBusy // enough is on its way
 	AheadNear // the OST answers so fast that to copy twice costs more than to wait
+	// AheadUnsupported says that the OST is too old for the request.
+	AheadUnsupported
 )
 
 // AheadAsk is a wish to read ahead.
@@ -36,15 +38,16 @@ type AheadAsk struct {
 	Limit int64
 	// Keep leaves the bytes in memory after they were read.
 	Keep bool
-	// Strided says that the wish saves no request, so that it is worth its copy only where the OST is slow to answer.
-	Strided bool
 }
 
 // ReadAhead is StartRead for strided bytes that are read once.
 //
-// Deprecated: use StartRead.
+// Deprecated: use StartRecords.
 func (o *Object) ReadAhead(e extent.Extent, limit int64) Ahead {
-	return o.StartRead(AheadAsk{Extent: e, Limit: limit, Strided: true})
+	if o.osc.locks != nil && o.osc.repliesFast() {
+		return AheadNear
+	}
+	return o.StartRead(AheadAsk{Extent: e, Limit: limit})
 }
 
 // StartRead begins to read bytes of the object, as far as it goes, into memory, if a lock on them is held already. It does not wait.
@@ -53,7 +56,7 @@ func (o *Object) StartRead(a AheadAsk) Ahead {
 	if c.locks == nil {
 		return AheadNoLock
 	}
-	if (a.Strided || c.readsNear()) && c.aheads.wait.Load() < int64(c.o.AheadWait) {
+	if c.readsNear() && c.repliesFast() {
 		return AheadNear
 	}
 	var pin Pin
@@ -73,6 +76,9 @@ func wholePages(e extent.Extent) extent.Extent {
 
 // readsNear reports whether this client reads the OST's files directly.
 func (c *OSC) readsNear() bool { return c.near.link.Load() != nil && !c.near.off.Load() }
+
+// repliesFast reports whether small READs take less than Options.AheadWait.
+func (c *OSC) repliesFast() bool { return c.aheads.wait.Load() < int64(c.o.AheadWait) }
 
 // lockAheadEvery bounds how often LockAhead asks for one object.
 const lockAheadEvery = time.Second
@@ -124,13 +130,15 @@ func (o *Object) beginRun(r *run, pin *Pin, limit int64, senders int) Ahead {
 		return AheadNoLock
 	}
 	r.id = o.id
-	r.e.End = min(r.e.End, size)
-	if r.e.Empty() { // A hole.
+	if r.e.Start >= size { // A hole.
 		return AheadThere
+	}
+	if r.parts == nil {
+		r.e.End = min(r.e.End, size)
 	}
 	result := o.osc.aheads.begin(r, limit, senders)
 	if result == AheadStarted {
-		r.data = o.osc.cache.runBuffer(r.e.Len())
+		r.data = o.osc.cache.runBuffer(r.memory())
 	}
 	return result
 }
@@ -143,7 +151,7 @@ func (o *Object) startAhead(r *run, held *Pin, limit int64) Ahead {
 		return result
 	}
 	if !c.spawn(func() {
-		err := o.fetch(&c.life, r.data, r.e.Start, pin.Handle(), false)
+		err := o.fetchAhead(&c.life, r, pin.Handle())
 		c.aheads.fetched(r, err == nil)
 		pin.Unlock()
 	}) {
@@ -152,6 +160,13 @@ func (o *Object) startAhead(r *run, held *Pin, limit int64) Ahead {
 		return AheadBusy
 	}
 	return AheadStarted
+}
+
+func (o *Object) fetchAhead(ctx context.Context, r *run, lock ldlm.Handle) error {
+	if r.parts != nil {
+		return o.fetchParts(ctx, r, lock)
+	}
+	return o.fetch(ctx, r.data, r.e.Start, lock, false)
 }
 
 // ReadAndKeep is Read under a pin that also leaves the whole pages of the bytes in memory, within limit.
@@ -182,9 +197,8 @@ func (c *OSC) spawn(f func()) bool {
 	return true
 }
 
-// DefaultAheadWait is the time of a small READ above which reading ahead in strides is worth its second copy. One thread that reads 47,008 bytes
-// in strides, on two cores: over loopback, 50 to 130 us a READ, it is half as fast with read-ahead as
-// without; half a millisecond away it is three times as fast (BenchmarkReadAhead in server/cluster).
+// DefaultAheadWait is the time of a small read above which read-ahead is worth its second copy even if it saves no request, as with an OST
+// whose files the client reads directly.
 const DefaultAheadWait = 400 * time.Microsecond
 
 // aheadSample is the largest READ whose time counts: that of larger ones is the transfer's.

@@ -31,6 +31,10 @@ func (c *OSC) do(ctx context.Context, r *rpc.Request) error {
 
 // fetch reads b from the OST, with zeros behind the object's end. awaited: somebody waits for it.
 func (o *Object) fetch(ctx context.Context, b []byte, off uint64, lock ldlm.Handle, awaited bool) error {
+	if awaited && lock != 0 {
+		n := o.takeRecord(ctx, b, off)
+		b, off = b[n:], off+uint64(n)
+	}
 	r := o.osc.brws.Get().(*brw)
 	defer o.osc.brws.Put(r)
 	for len(b) > 0 {

@@ -85,7 +85,7 @@ type Cache struct {
 	keptLimit atomic.Int64 // changed under mu
 	// ahead is the bytes taken that hold clean data (runs.go), and runBuffers has free buffers for it.
 	ahead      atomic.Int64
-	runBuffers sync.Pool
+	runBuffers [pooledRunSizes]sync.Pool
 
 	mu       sync.Mutex
 	used     int64         // guarded by mu: bytes taken

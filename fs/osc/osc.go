@@ -86,8 +86,8 @@ type OSC struct {
 	block uint64
 	// brw is the largest bulk that the target takes.
 	brw atomic.Uint64
-	// scatter says that it takes scattered writes.
-	scatter atomic.Bool
+	// scatter says that it takes scattered writes, and scattersReads such reads.
+	scatter, scattersReads atomic.Bool
 	// reserves says that it serves RESERVE.
 	reserves atomic.Bool
 	life     lifetime
@@ -194,6 +194,7 @@ func New(o Options) *OSC {
 // Connected takes what a connect's reply promises; call it from rpc.ImportOptions.OnConnect. It does not wait.
 func (c *OSC) Connected(r *wirepb.ConnectReply) {
 	c.scatter.Store(wire.Features(r.Features).Has(wire.FeatureRuns))
+	c.scattersReads.Store(wire.Features(r.Features).Has(wire.FeatureScatteredReads))
 	c.reserves.Store(wire.Features(r.Features).Has(wire.FeatureReserveHistory))
 	if r.BrwSize != 0 {
 		c.brw.Store(min(max(uint64(r.BrwSize), minRPCBytes), wire.BulkMax))

@@ -2,6 +2,7 @@ package osc
 
 import (
 	"container/list"
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,14 +19,16 @@ import (
 const (
 	// unreadLife is how long a run waits for its reader. A kept one stays until its lock goes or its memory is needed.
 	unreadLife = 15 * time.Second
-	// pooledRunBytes is the size of a stream's runs, whose buffers are used again.
-	pooledRunBytes = 1 << 20
+	// pooledRunSizes counts the sizes of buffers that are used again: the powers of two up to 1 MiB, the size of a stream's runs.
+	pooledRunSizes = 21
 )
 
 // run is consecutive clean bytes of one object. The fields below ready are guarded by aheads.mu.
 type run struct {
 	id fid.ObjectID
 	e  extent.Extent
+	// parts is nil unless the run is scattered. It then has only these bytes of e: see scattered.go.
+	parts []extent.Extent
 	// keep says that it stays after it was read. demanded says that its first reader has fetched it.
 	keep, demanded bool
 	// data is nil once its memory is given back. ready is closed when it was fetched, or has failed.
@@ -45,6 +48,16 @@ type run struct {
 // isKept reports whether the run has been read, and may give way to others.
 func (r *run) isKept() bool { return r.keep && r.takenBytes > 0 }
 
+type runsByObject map[fid.ObjectID][]*run
+
+func (m runsByObject) store(id fid.ObjectID, runs []*run) {
+	if len(runs) == 0 {
+		delete(m, id)
+	} else {
+		m[id] = runs
+	}
+}
+
 // aheads has the runs of one OSC.
 type aheads struct {
 	cache *Cache
@@ -57,7 +70,9 @@ type aheads struct {
 
 	mu sync.Mutex
 	// of has each object's runs in ascending order. They do not overlap. guarded by mu
-	of map[fid.ObjectID][]*run
+	of runsByObject
+	// scattered has the scattered runs, which are not in of. guarded by mu
+	scattered runsByObject
 	// unread and kept have each run in the order of since. guarded by mu
 	unread, kept list.List
 	sending      int         // guarded by mu
@@ -94,7 +109,7 @@ func (s *aheads) missingLocked(id fid.ObjectID, e extent.Extent) extent.Extent {
 // begin enters a run for the part of r.e that is missing, and gives it memory. With AheadStarted, fetched must follow. At most limit
 // bytes of the Cache are clean, and at most senders runs are on their way.
 func (s *aheads) begin(r *run, limit int64, senders int) Ahead {
-	if int64(r.e.Len()) > limit { // No eviction would help.
+	if int64(r.memory()) > limit { // No eviction would help.
 		return AheadNoMemory
 	}
 	for {
@@ -108,23 +123,18 @@ func (s *aheads) begin(r *run, limit int64, senders int) Ahead {
 func (s *aheads) tryBegin(r *run, limit int64, senders int) Ahead {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r.e = s.missingLocked(r.id, r.e)
-	bytes := int64(r.e.Len())
-	switch {
-	case r.e.Empty():
+	if !s.narrowLocked(r) {
 		return AheadThere
+	}
+	bytes := int64(r.memory())
+	switch {
 	case s.sending >= senders:
 		return AheadBusy
 	case s.cache.ahead.Load()+bytes > limit || !s.cache.take(s.share, bytes):
 		return AheadNoMemory
 	}
 	s.cache.ahead.Add(bytes)
-	s.dropLocked(r.id, r.e)
-	if s.of == nil {
-		s.of = map[fid.ObjectID][]*run{}
-	}
-	runs := s.of[r.id]
-	s.of[r.id] = slices.Insert(runs, firstEndingAfter(runs, r.e.Start), r)
+	s.insertLocked(r)
 	r.ready = make(chan struct{})
 	r.since = time.Now()
 	r.place = s.unread.PushBack(r)
@@ -134,6 +144,29 @@ func (s *aheads) tryBegin(r *run, limit int64, senders int) Ahead {
 		s.sweeper = time.AfterFunc(unreadLife, s.sweep)
 	}
 	return AheadStarted
+}
+
+// narrowLocked leaves a new run what other runs do not have, and reports whether that is anything. A scattered run stays whole.
+func (s *aheads) narrowLocked(r *run) bool {
+	if r.parts != nil {
+		return slices.ContainsFunc(r.parts, func(part extent.Extent) bool { return !s.missingLocked(r.id, part).Empty() })
+	}
+	r.e = s.missingLocked(r.id, r.e)
+	return !r.e.Empty()
+}
+
+func (s *aheads) insertLocked(r *run) {
+	if s.of == nil {
+		s.of = runsByObject{}
+		s.scattered = runsByObject{}
+	}
+	if r.parts != nil {
+		s.scattered[r.id] = append(s.scattered[r.id], r)
+		return
+	}
+	s.dropConsecutiveLocked(r.id, r.e)
+	runs := s.of[r.id]
+	s.of[r.id] = slices.Insert(runs, firstEndingAfter(runs, r.e.Start), r)
 }
 
 // fetched ends the fetching of a run.
@@ -180,7 +213,7 @@ func (s *aheads) endUse(r *run, n int) {
 		s.hits.Add(uint64(n))
 	}
 	switch {
-	case r.gone || n == 0:
+	case r.gone || n == 0 || r.parts != nil:
 	case r.keep:
 		if r.isKept() {
 			s.kept.MoveToBack(r.place)
@@ -213,10 +246,14 @@ func (s *aheads) removeLocked(r *run) {
 	if r.gone {
 		return
 	}
+	if r.parts != nil {
+		s.dropScatteredLocked(r.id, func(other *run) bool { return other == r })
+		return
+	}
 	runs := s.of[r.id]
 	i := firstEndingAfter(runs, r.e.Start)
 	s.unlistLocked(r)
-	s.storeLocked(r.id, slices.Delete(runs, i, i+1))
+	s.of.store(r.id, slices.Delete(runs, i, i+1))
 }
 
 // unlistLocked is removeLocked for a caller that takes the run out of its object's list itself.
@@ -230,14 +267,6 @@ func (s *aheads) unlistLocked(r *run) {
 	}
 	s.n.Add(-1)
 	s.freeLocked(r)
-}
-
-func (s *aheads) storeLocked(id fid.ObjectID, runs []*run) {
-	if len(runs) == 0 {
-		delete(s.of, id)
-	} else {
-		s.of[id] = runs
-	}
 }
 
 // freeLocked gives the memory of a run back that nobody uses any more.
@@ -264,6 +293,11 @@ func (s *aheads) drop(id fid.ObjectID, e extent.Extent) {
 }
 
 func (s *aheads) dropLocked(id fid.ObjectID, e extent.Extent) {
+	s.dropScatteredLocked(id, func(r *run) bool { return r.e.Overlaps(e) })
+	s.dropConsecutiveLocked(id, e)
+}
+
+func (s *aheads) dropConsecutiveLocked(id fid.ObjectID, e extent.Extent) {
 	runs := s.of[id]
 	first := firstEndingAfter(runs, e.Start)
 	end := first
@@ -271,7 +305,7 @@ func (s *aheads) dropLocked(id fid.ObjectID, e extent.Extent) {
 		s.unlistLocked(runs[end])
 	}
 	if end > first {
-		s.storeLocked(id, slices.Delete(runs, first, end))
+		s.of.store(id, slices.Delete(runs, first, end))
 	}
 }
 
@@ -282,7 +316,8 @@ func (s *aheads) dropUnread(id fid.ObjectID) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.storeLocked(id, slices.DeleteFunc(s.of[id], func(r *run) bool {
+	s.dropScatteredLocked(id, func(*run) bool { return true })
+	s.of.store(id, slices.DeleteFunc(s.of[id], func(r *run) bool {
 		if !r.isKept() {
 			s.unlistLocked(r)
 		}
@@ -295,6 +330,9 @@ func (s *aheads) dropAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id := range s.of {
+		s.dropLocked(id, whole)
+	}
+	for id := range s.scattered {
 		s.dropLocked(id, whole)
 	}
 }
@@ -351,21 +389,28 @@ func (s *aheads) attach(c *Cache, own *share) {
 	own.runs = s
 }
 
+// runPool returns the pool of the buffers of n bytes, or nil.
+func (c *Cache) runPool(n uint64) *sync.Pool {
+	if size := bits.TrailingZeros64(n); size < pooledRunSizes && n == 1<<size {
+		return &c.runBuffers[size]
+	}
+	return nil
+}
+
 // runBuffer returns n bytes with undefined content. Precondition: they were taken.
 func (c *Cache) runBuffer(n uint64) []byte {
-	if n != pooledRunBytes {
-		return make([]byte, n)
-	}
-	if b, ok := c.runBuffers.Get().(*[pooledRunBytes]byte); ok {
-		return b[:]
+	if pool := c.runPool(n); pool != nil {
+		if b, ok := pool.Get().(*[]byte); ok {
+			return *b
+		}
 	}
 	return make([]byte, n)
 }
 
 // giveRun takes back the memory of a run.
 func (c *Cache) giveRun(s *share, data []byte) {
-	if len(data) == pooledRunBytes {
-		c.runBuffers.Put((*[pooledRunBytes]byte)(data))
+	if pool := c.runPool(uint64(len(data))); pool != nil {
+		pool.Put(new(data))
 	}
 	c.ahead.Add(-int64(len(data)))
 	c.mu.Lock()

@@ -40,6 +40,7 @@ func jobBudgets() []jobBudget {
 		{name: "second pass after an unused writable handle", only: "read", job: (*job).readAfterUnusedHandle},
 		{name: "second pass past the page cache", rpcs: 16, job: (*job).readThroughWritableHandle},
 		{name: "small reads of mirrors past the page cache", only: "read", rpcs: 4, fetched: 4 * 4096, job: (*job).readFieldsOfMirrors},
+		{name: "records in strides", only: "read", rpcs: 30, fetched: 200 * (47008 + 3*os.Getpagesize()), job: (*job).readRecords},
 		{name: "mapped samples", rpcs: 40, fetched: 8 * mib, job: (*job).sampleMapping},
 		{name: "mapped samples without read-ahead", rpcs: 40, fetched: 16 * os.Getpagesize(), job: (*job).sampleMapping,
 			params: []string{"llite.*.max_read_ahead_per_file_mb=0"}},

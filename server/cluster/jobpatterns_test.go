@@ -175,6 +175,23 @@ func (j *job) readFieldsOfMirrors() {
 	})
 }
 
+// readRecords reads every fourth record of a file, as a task of IO500's ior-hard does.
+func (j *job) readRecords() {
+	const record, stride, records = 47008, 4 * 47008, 200
+	single := layout.Plain(1, mib) // With more objects, the count would depend on when their locks arrive.
+	must(j.t, unix.Setxattr(j.there, virtual.Layout, single.Append(nil), 0))
+	j.dataSet(records * stride)
+	fd := j.open(j.here, "f", unix.O_RDONLY)
+	b := make([]byte, record)
+	j.counted(func() {
+		for offset := int64(record); offset < records*stride; offset += stride {
+			if n, err := unix.Pread(fd, b, offset); n != record || b[0] != 'x' || b[n-1] != 'x' {
+				j.t.Fatalf("%d bytes at %d: %v", n, offset, err)
+			}
+		}
+	})
+}
+
 // sampleOffset spreads the samples over a file of 32 MiB, in no order.
 func sampleOffset(sample int) int { return mib + sample*7%16*(2*mib-4096) }
 

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"path"
 	"slices"
 	"syscall"
@@ -45,11 +46,34 @@ func (r *run) readBesideIdleWriter(at string, i *model.Inode) {
 		time.Sleep(r.upTo(longestPause))
 		r.checkFile(reading, at, i) // Its open asks the writer to step down.
 		r.checkOpenFile(reading, at, i, reader, bypasses)
+		r.readRecords(reader, 0, maxFileBytes/3) // The later ones are read ahead.
 		r.changeThrough(writing, at, i, writer)
-		r.checkOpenFile(reading, at, i, reader, bypasses)
+		records := r.readRecords(reader, maxFileBytes/3, maxFileBytes)
+		data := r.checkOpenFile(reading, at, i, reader, bypasses)
+		for offset, record := range records {
+			if !bytes.HasPrefix(data[min(offset, len(data)):], record) {
+				r.fail(wrongBytes, "%v: the record at %d of %s (%s) differs from the whole file", reading, offset, at, i.ID)
+			}
+		}
 	}
 	r.succeed("close", writer.close())
 	r.succeed("close", reader.close())
+}
+
+// readRecords reads a part of a file in strides, and returns the records by their offsets.
+func (r *run) readRecords(f openFile, start, end int) map[int][]byte {
+	const stride = stripeBytes / 4
+	records := map[int][]byte{}
+	for offset := start; offset < end; offset += stride {
+		b := make([]byte, stride/4)
+		n, err := f.Read(background, b, uint64(offset), func(h *client.Handle) (int, error) { return h.Read(background, b, uint64(offset)) })
+		r.succeed("read", err)
+		if n == 0 {
+			break
+		}
+		records[offset] = b[:n]
+	}
+	return records
 }
 
 // changeThrough writes through a descriptor, or truncates its file.
@@ -71,8 +95,9 @@ func (r *run) changeThrough(m *mount, at string, i *model.Inode, f openFile) {
 	r.model.Change(i, i.Content.Write(offset, data))
 }
 
-// checkOpenFile compares fstat and the bytes of a descriptor with the model. bypasses reads past the kernel's pages, from the client's cache.
-func (r *run) checkOpenFile(m *mount, at string, i *model.Inode, f openFile, bypasses bool) {
+// checkOpenFile compares fstat and the bytes of a descriptor with the model, and returns the bytes. bypasses reads past the kernel's pages,
+// from the client's cache.
+func (r *run) checkOpenFile(m *mount, at string, i *model.Inode, f openFile, bypasses bool) []byte {
 	var a attr.Attr
 	r.succeed("fstat", m.files.Getattr(background, as(rootID), f.FID(), &a))
 	data := make([]byte, maxFileBytes+1)
@@ -88,6 +113,7 @@ func (r *run) checkOpenFile(m *mount, at string, i *model.Inode, f openFile, byp
 	if int(a.Size) != n {
 		r.fail(wrongAttributes, "%v: fstat of %s (%s) gives %d bytes, and it has %d", m, at, i.ID, a.Size, n)
 	}
+	return data[:n]
 }
 
 // sharedLog has both mounts append to one file.
