@@ -139,11 +139,15 @@ func (r *Reader) next(read extent.Extent, paged bool, perFile uint64) (plan ahea
 	series := &r.history.strides
 	series.add(read, paged)
 	s := r.streamOfLocked(read, paged)
+	// A series with wide gaps can pass for one stream, and several streams at equal distances for a series.
+	if isInterleaved := s.lastRead != r.reads; s.reads > 1 && (isInterleaved || series.hasShortGaps()) {
+		series.begin(read)
+	}
 	r.reads++
 	s.lastRead = r.reads
 	plan.streamBytes = s.bytes
 	plan.consecutive = s.reads > 1 || series.steps > 1
-	if series.isEstablished() { // With short gaps it passes for a stream too.
+	if series.isEstablished() {
 		plan.records = series.nextBatch(perFile)
 	} else if s.reads > 1 {
 		plan.window, plan.piece = s.advance(min(s.window(paged), perFile/r.liveStreamsLocked()))

@@ -3,6 +3,8 @@ package lov
 import (
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/strakefs/strake/fs/extent"
 )
@@ -57,4 +59,34 @@ func TestReadAheadFollowsTheAccess(t *testing.T) {
 				name, total, furthest, c.mostBytes, c.least, c.mostAhead)
 		}
 	}
+}
+
+func TestStreamsAreNotTakenForStrides(t *testing.T) {
+	const size = 128 << 10
+	for name, offsetOf := range map[string]func(uint64) uint64{
+		"four arrays in turn": func(i uint64) uint64 { return i%4<<30 + i/4*size },
+		"short gaps":          func(i uint64) uint64 { return i * (size + 4096) },
+	} {
+		var r Reader
+		for i := range uint64(100) {
+			plan := r.next(extent.Extent{Start: offsetOf(i), End: offsetOf(i) + size}, true, 64<<20)
+			if i >= 4 && len(plan.records) > 0 {
+				t.Fatalf("%s: read %d has records read ahead", name, i)
+			}
+		}
+	}
+}
+
+func TestSlowReaderGetsFewRecordsAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r Reader
+		most := 0
+		for i := range uint64(100) {
+			time.Sleep(paceTime / 4)
+			most = max(most, len(r.next(extent.Extent{Start: i << 20, End: i<<20 + 4096}, false, 64<<20).records))
+		}
+		if most != 4 {
+			t.Errorf("the largest batch has %d records, and 4 are read in %v", most, paceTime)
+		}
+	})
 }

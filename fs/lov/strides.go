@@ -2,8 +2,10 @@ package lov
 
 import (
 	"os"
+	"time"
 
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/wire"
 )
 
 const (
@@ -11,7 +13,7 @@ const (
 	strideMemory = 16
 	// A batch of records that are read ahead together has batchRecords and batchBytes at most.
 	batchRecords = 64
-	batchBytes   = 1<<20 - 16<<10 // with the OST's margins, within a buffer of 1 MiB
+	batchBytes   = wire.ScatteredReadMax - 2*wire.SumPage // The OST adds two pages, and its next size of buffer is four times as large.
 )
 
 // strides follows reads of records at equal distances, as of tasks that share a file. The kernel rounds each record to pages, and leaves out
@@ -25,6 +27,9 @@ type strides struct {
 	uneven bool
 	// started counts the records behind the last read whose reading has been started, and newest those of the last batch.
 	started, newest uint64
+	// batchedAt and batchedStep are the time and the step of the last batch.
+	batchedAt   time.Time
+	batchedStep uint64
 }
 
 func (s *strides) last() extent.Extent { return s.recent[s.steps%strideMemory] }
@@ -73,13 +78,14 @@ func (s *strides) envelope() extent.Extent {
 	return all
 }
 
-// record is where the nth read after the last one is expected. Uneven reads are of whole pages, so it has those that lie within the
-// envelope, or miss it by no more than the error of the mean.
+// record is the whole pages where the nth read after the last one is expected.
 func (s *strides) record(envelope extent.Extent, n uint64) extent.Extent {
 	e := extent.Extent{Start: envelope.Start + s.distance(n), End: envelope.End + s.distance(n)}
 	if !s.uneven {
-		return e
+		return extent.Extent{Start: e.Start / pageSize * pageSize, End: uint64(pagesOf(e.End)) * pageSize}
 	}
+	// Uneven reads are whole pages within the envelope. The mean is off by up to a page in all steps, and the oldest read has been moved by
+	// n+strideMemory strides. A quarter of a page more allows for roundings that no recent read has shown.
 	page := uint64(os.Getpagesize())
 	margin := min(page/4+page*(n+strideMemory)/s.steps, page, e.Start)
 	return extent.Extent{Start: (e.Start - margin + page - 1) / page * page, End: (e.End + margin) / page * page}
@@ -90,14 +96,28 @@ func (s *strides) isEstablished() bool {
 	return s.steps > aheadAfter && s.last().Len() <= strideReadMax
 }
 
-// nextBatch returns the records to read ahead now, in ascending order. A batch is due when the reader enters the one before, so two are in
-// use at a time, within perFile bytes. None has more records than the series has had.
+// hasShortGaps reports whether the reads leave out less than a third of the bytes.
+func (s *strides) hasShortGaps() bool { return 2*s.distance(1) < 3*s.last().Len() }
+
+// pace notes a batch, and returns how many records it may have: no more than the series has had, nor than are read in paceTime.
+func (s *strides) pace(now time.Time) uint64 {
+	count := min(batchRecords, s.steps)
+	if elapsed := now.Sub(s.batchedAt); s.batchedStep > 0 && elapsed > 0 {
+		count = min(count, (s.steps-s.batchedStep)*uint64(paceTime)/uint64(elapsed))
+	}
+	s.batchedAt = now
+	s.batchedStep = s.steps
+	return count
+}
+
+// nextBatch returns the records to read ahead now, in ascending order. A batch is due when the reader enters the one before, so each has
+// half of perFile bytes at most.
 func (s *strides) nextBatch(perFile uint64) (records []extent.Extent) {
 	if s.started >= max(s.newest, 1) {
 		return nil
 	}
 	envelope, room := s.envelope(), min(batchBytes, perFile/2)
-	for range min(batchRecords, s.steps) {
+	for range s.pace(time.Now()) {
 		record := s.record(envelope, s.started+1)
 		if record.Empty() || record.Len() > room {
 			break

@@ -67,3 +67,23 @@ func TestRecordsThatWereReadAheadFollowChanges(t *testing.T) {
 		}
 	}
 }
+
+// A handle past the kernel's pages reads exact bytes, and keeps their whole pages.
+func TestKeptRecordsComeInBatches(t *testing.T) {
+	const record, stride, records = 47008, 4 * 47008, 200
+	for _, stripes := range []int{1, 2} { // A record that spans objects is kept by another path.
+		s := newSite(t, siteOptions{osts: 2})
+		reader := s.join(osc.Options{})
+		reader.set.SetReadAhead(lov.ReadAhead{Max: 16 << 20, PerFile: 2 << 20})
+		f, how := reader.open(7, stripes), lov.How{Reader: new(lov.Reader), Keep: true}
+		mustWrite(t, f, make([]byte, records*stride), 0, true) // That leaves the locks.
+		for offset := uint64(0); offset < records*stride; offset += stride {
+			if n, err := f.Read(bg, make([]byte, record), offset, &how); n != record {
+				t.Fatalf("%d bytes at %d: %v", n, offset, err)
+			}
+		}
+		if requests := s.osts[0].count(wire.OpRead) + s.osts[1].count(wire.OpRead); requests > records/4 {
+			t.Errorf("%d stripes: %d records took %d requests", stripes, records, requests)
+		}
+	}
+}

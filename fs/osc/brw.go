@@ -29,10 +29,10 @@ func (c *OSC) do(ctx context.Context, r *rpc.Request) error {
 	return c.o.Import.Do(ctx, r)
 }
 
-// fetch reads b from the OST, with zeros behind the object's end. awaited: somebody waits for it.
+// fetch reads b from the OST, unless a scattered run has it, with zeros behind the object's end. awaited: somebody waits for it.
 func (o *Object) fetch(ctx context.Context, b []byte, off uint64, lock ldlm.Handle, awaited bool) error {
-	if awaited && lock != 0 {
-		n := o.takeRecord(ctx, b, off)
+	if lock != 0 {
+		n := o.takeRecord(ctx, b, off, awaited)
 		b, off = b[n:], off+uint64(n)
 	}
 	r := o.osc.brws.Get().(*brw)

@@ -52,7 +52,7 @@ type Options struct {
 	MaxInFlight int
 	// MaxAge is how long data stays dirty; 0 is DefaultMaxAge.
 	MaxAge time.Duration
-	// AheadWait is the time of a small READ above which is read ahead; 0 is DefaultAheadWait, 1 ns is always.
+	// AheadWait is the time of a small read above which an OST on the client's host is read ahead; 0 is DefaultAheadWait, 1 ns is always.
 	AheadWait time.Duration
 	// Cache is the memory of dirty data, shared by all OSCs of a process. nil makes one of the default size.
 	Cache *Cache

@@ -23,7 +23,7 @@ const (
 	pooledRunSizes = 21
 )
 
-// run is consecutive clean bytes of one object. The fields below ready are guarded by aheads.mu.
+// run is clean bytes of one object. The fields below ready are guarded by aheads.mu.
 type run struct {
 	id fid.ObjectID
 	e  extent.Extent
@@ -213,7 +213,7 @@ func (s *aheads) endUse(r *run, n int) {
 		s.hits.Add(uint64(n))
 	}
 	switch {
-	case r.gone || n == 0 || r.parts != nil:
+	case r.gone || n == 0:
 	case r.keep:
 		if r.isKept() {
 			s.kept.MoveToBack(r.place)

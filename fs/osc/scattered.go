@@ -105,8 +105,8 @@ func (o *Object) fetchParts(ctx context.Context, r *run, lock ldlm.Handle) error
 	return nil
 }
 
-// takeRecord is takeAhead for one part of a scattered run.
-func (o *Object) takeRecord(ctx context.Context, b []byte, off uint64) (count int) {
+// takeRecord is takeAhead for one part of a scattered run. Bytes that are not awaited go to another run, and are a hit when that is read.
+func (o *Object) takeRecord(ctx context.Context, b []byte, off uint64, awaited bool) (count int) {
 	s := &o.osc.aheads
 	r, place := s.useScattered(o.id, off)
 	if r == nil {
@@ -115,7 +115,10 @@ func (o *Object) takeRecord(ctx context.Context, b []byte, off uint64) (count in
 	if handover.Await(ctx, r.ready) == nil && s.isValid(r) {
 		count = copy(b, r.data[place.Start:place.End])
 	}
-	s.endUse(r, count)
+	if awaited {
+		s.hits.Add(uint64(count))
+	}
+	s.endUse(r, 0) // Its reader drops it.
 	return count
 }
 
