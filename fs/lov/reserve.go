@@ -48,7 +48,7 @@ func (p *pins) reserving(change func() error) error {
 }
 
 // withdrawReservations tells the OSTs that a change will not come, for which the readers of a new snapshot would wait.
-// A reservation that it cannot withdraw expires.
+// It waits for an OST that is away, as the change would have. A reservation whose withdrawal fails expires.
 func withdrawReservations(stripes []span) {
 	_ = fanOut(stripes, func(sp *span) error {
 		_, _ = sp.striped.(reserver).reserve(sp, extent.Extent{})

@@ -12,12 +12,12 @@ import (
 // streamBytes is the shortest read or write that counts as part of a stream: a client sends so much as soon as it has it.
 const streamBytes = 256 << 10
 
-// streamWrites is how many more writes of its size a write is taken to announce. Striping cuts a long file into short objects, but a
-// client sends its largest requests only for a long file.
+// streamWrites times its own size is the least length that a write suggests for its object. The real length says little, since striping
+// cuts a long file into short objects.
 const streamWrites = 8
 
 // writeFile writes into the file of an object of size bytes, past the cache if that is longer than cacheMiB. Bytes that
-// were allocated ahead count: they tell of a stream before it begins.
+// were allocated ahead count, and so does the size of the write: they tell of a stream before it begins.
 func writeFile(file store.Object, size int64, b []byte, off, cacheMiB int64) error {
 	reach := max(off, size-1, streamWrites*int64(len(b)))
 	if s, ok := file.(store.Streamer); ok && len(b) >= streamBytes && reach>>20 >= cacheMiB {
