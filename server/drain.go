@@ -205,6 +205,10 @@ func (d *drain) count(ctx context.Context, report func(admin.Progress)) error {
 		return err
 	}
 	found, err := d.reportLeftovers(ctx, d.indexedUsers, report)
+	if status.Of(err) == status.NotEmpty { // A live file has appeared between the two scans, as by a restore from the trash.
+		report(admin.Progress{Users: admin.Users{Files: 1}})
+		return nil
+	}
 	if err == nil && !found && d.unfinished.Swap(false) {
 		d.note("was drained of its files")
 	}

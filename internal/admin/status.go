@@ -51,7 +51,7 @@ type Progress struct {
 type Users struct {
 	// Files and Directories do not count the trash. A directory needs an OST that its default layout names.
 	Files, Directories int64
-	// Trash names, for people, the entries of the trash that need the OST or were purged with it.
+	// Trash names, for people, the files of the trash and of snapshots that need the OST or were purged with it.
 	Trash string
 	// Purged counts those that were purged.
 	Purged int64

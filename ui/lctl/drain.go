@@ -26,8 +26,8 @@ mount on this host, as with lfs migrate.
 
 What cannot be moved that way either is named with the reason, and the exit status is 39: a file that is written without a pause,
 is immutable, or was removed and is still open; a folder whose default layout names the OST. With status 0 no live file needs the
-OST; the last line says whether the trash or a snapshot does. lctl del_ost then removes it. The servers continue a drain after a
-restart or a failover.`
+OST; the last line says whether the trash or a snapshot does, which can keep lctl del_ost from removing it. The servers
+continue a drain after a restart or a failover.`
 
 const (
 	// drainPasses is how often the files are gone through: those that were renamed or written at their turn get another.
@@ -159,7 +159,7 @@ func (d *draining) tell(line string) {
 // outcome describes an OST that no live file needs. The trash or snapshots may still need it.
 func (d *draining) outcome(users admin.Users) string {
 	if users.Trash != "" {
-		return d.ost.target + " is still needed by " + users.Trash + ": keep its disk until lctl del_ost has removed it"
+		return d.ost.target + " is still needed by " + users.Trash + ": keep its disk until lctl del_ost has removed it, and then make a new backup of the MDT"
 	}
 	return d.ost.target + " is drained: lctl del_ost removes it. Make a new backup of the MDT afterwards: older ones still need the OST to be up or deactivated."
 }
