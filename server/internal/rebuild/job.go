@@ -360,7 +360,9 @@ func (h *Healer) failedLocked(j *job, s step, err error) {
 	}
 	j.err, j.damaged = err, j.damaged || s == stepRepair || errors.Is(err, errDamaged)
 	j.retry[s].extend(time.Now(), most)
-	h.counters.failed.Inc()
+	if j.retry[s].count > 1 || !errors.Is(err, errBusy) { // A first attempt gives way to other files after firstPatience, which a busy host exceeds.
+		h.counters.failed.Inc()
+	}
 	if j.retry[s].count == giveUpAfter {
 		level = slog.LevelWarn
 	}
