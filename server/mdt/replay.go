@@ -115,6 +115,7 @@ func (q *request) remember() error {
 	a.on = true
 	var first interface {
 		message
+		Reset()
 		GetRecovery() []byte
 	}
 	switch q.c.Header.Op {
@@ -134,7 +135,7 @@ func (q *request) remember() error {
 	default:
 		return status.Errorf(status.Protocol, "mdt: a replay of %v", q.c.Header.Op)
 	}
-	first.ResetVT()
+	first.Reset() // ResetVT would put the attributes of the last reply into a shared pool, though they are part of the request.
 	if err := first.UnmarshalVT(raw); err != nil {
 		return fmt.Errorf("mdt: %w: the reply of a replay: %w", status.Protocol, err)
 	}
