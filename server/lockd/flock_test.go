@@ -110,7 +110,7 @@ func TestWithdraw(t *testing.T) {
 		wire.PutEnqueue(&m, &w, 78)
 		return b.imp.Do(context.Background(), &rpc.Request{Op: wire.OpEnqueue, Body: &m})
 	})
-	until(t, "b waits", func() bool { return c.waiting(object(1)) == 1 })
+	until(t, "b's call is held", func() bool { return c.locks.HeldCalls() == 1 })
 	if n := withdraw(78); n != 0 {
 		t.Error("ended")
 	}
