@@ -113,31 +113,9 @@ func (q *request) remember() error {
 	}
 	a := &q.replay
 	a.on = true
-	var first interface {
-		message
-		Reset()
-		GetRecovery() []byte
-	}
-	switch q.c.Header.Op {
-	case wire.OpCreate, wire.OpOpen, wire.OpLink, wire.OpSetattr, wire.OpSetLayout, wire.OpLayoutIntent, wire.OpLayoutEdit,
-		wire.OpSwapLayouts:
-		first = &a.entry
-	case wire.OpUnlink:
-		first = &q.rep.unlink
-	case wire.OpRename:
-		first = &q.rep.rename
-	case wire.OpSetxattr, wire.OpRemovexattr:
-		first = &q.rep.xattr
-	case wire.OpClose, wire.OpReportSizes:
-		first = &a.report
-	case wire.OpBatch:
-		first = &wirepb.BatchReply{}
-	default:
-		return status.Errorf(status.Protocol, "mdt: a replay of %v", q.c.Header.Op)
-	}
-	first.Reset() // ResetVT would put the attributes of the last reply into a shared pool, though they are part of the request.
-	if err := first.UnmarshalVT(raw); err != nil {
-		return fmt.Errorf("mdt: %w: the reply of a replay: %w", status.Protocol, err)
+	first, err := q.decodeFirstReply(q.c.Header.Op, raw)
+	if err != nil {
+		return err
 	}
 	if q.c.Header.Op == wire.OpReportSizes && q.guard.member.Certified() { // The seal covers what the reports say.
 		if err := q.decode(&q.req.reports); err != nil {
@@ -155,6 +133,39 @@ func (q *request) remember() error {
 	}
 	q.op.Replay(then, a.deps[:a.nDeps])
 	return nil
+}
+
+// firstReply is the reply that a replayed request got in its first run.
+type firstReply interface {
+	message
+	Reset()
+	GetRecovery() []byte
+}
+
+func (q *request) decodeFirstReply(op wire.Op, raw []byte) (firstReply, error) {
+	var first firstReply
+	switch op {
+	case wire.OpCreate, wire.OpOpen, wire.OpLink, wire.OpSetattr, wire.OpSetLayout, wire.OpLayoutIntent, wire.OpLayoutEdit,
+		wire.OpSwapLayouts:
+		first = &q.replay.entry
+	case wire.OpUnlink:
+		first = &q.rep.unlink
+	case wire.OpRename:
+		first = &q.rep.rename
+	case wire.OpSetxattr, wire.OpRemovexattr:
+		first = &q.rep.xattr
+	case wire.OpClose, wire.OpReportSizes:
+		first = &q.replay.report
+	case wire.OpBatch:
+		first = &wirepb.BatchReply{}
+	default:
+		return nil, status.Errorf(status.Protocol, "mdt: a replay of %v", op)
+	}
+	first.Reset() // ResetVT would put the attributes of the last reply into a shared pool, though they are part of the request.
+	if err := first.UnmarshalVT(raw); err != nil {
+		return nil, fmt.Errorf("mdt: %w: the reply of a replay: %w", status.Protocol, err)
+	}
+	return first, nil
 }
 
 // read takes the recovery bytes of the first run.

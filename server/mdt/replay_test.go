@@ -220,6 +220,9 @@ func dump(t *testing.T, dev store.Device) map[string]string {
 		switch spec.Name {
 		case "clients", "reply_slots", "ost_last_used", "destroy_log", "object_setattr_log":
 			continue
+		case "kept_objects":
+			checkKeptAreOrphans(t, dev)
+			continue
 		}
 		if err := dev.Scan(env.New(), store.Table(i), nil, nil, func(k, v []byte) bool {
 			// Whether a change followed one that was not on disk is no more so after the restart.
