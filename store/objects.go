@@ -31,6 +31,13 @@ type Objects interface {
 	Flush(ctx context.Context) error
 }
 
+// Overdrawer is the Objects of a device that has a reserve.
+type Overdrawer interface {
+	// Overdraw lets one object be created and written in the reserve, until end is called. On a disk that is full even so, those
+	// calls wait for room. An object has one overdraft at a time.
+	Overdraw(id fid.ObjectID) (end func())
+}
+
 // Sender is an Object whose bytes can go from the host's page cache to a socket without a copy. Not every device has them.
 type Sender interface {
 	// SendTo is sendfile(2): it sends up to n bytes from off to a socket that does not block, and returns how many those

@@ -37,7 +37,7 @@ func (o *OST) changeUnderLock(e *env.Env, x *target.Export, c *rpc.Call, w wante
 	if err := o.disk.enter(e, c, 0); err != nil {
 		return err
 	}
-	result, changeErr := o.ofd.Writer.Change(c.Context(), e, &ch)
+	result, changeErr := o.versions.undo.Change(c.Context(), e, &ch)
 	o.disk.leave(0)
 	replyToChange(e, c, result)
 	lvbErr := o.updateLVB(e, w.id, true)

@@ -115,13 +115,13 @@ func (h *handle) write(b []byte, off int64, stream bool) error {
 		return err
 	}
 	const block = 4096 // One byte may take so much.
-	if !h.o.d.space.write(max(int64(len(b)), block)) && !h.o.d.reservation.isReplaying() && !h.allocated(off, int64(len(b))) {
+	if !h.o.d.space.write(max(int64(len(b)), block)) && !h.o.d.reservation.isOpenTo(h.f.id) && !h.allocated(off, int64(len(b))) {
 		return h.wrap("write", unix.ENOSPC)
 	}
 	for n := 0; n < len(b); {
 		m, err := h.pwrite(b[n:], off+int64(n), stream)
 		if isFull(err) {
-			err = h.o.d.reservation.replayAgain(err, func() (err error) {
+			err = h.o.d.reservation.repeatWhileFull(h.f.id, err, func() (err error) {
 				m, err = h.pwrite(b[n:], off+int64(n), stream)
 				return err
 			})
@@ -173,7 +173,7 @@ func (h *handle) Fallocate(mode uint32, off, n int64) error {
 	}
 	switch mode {
 	case 0, store.FallocKeepSize, store.FallocZeroRange, store.FallocZeroRange | store.FallocKeepSize:
-		if n > 0 && !h.o.d.space.write(n) && !h.o.d.reservation.isReplaying() {
+		if n > 0 && !h.o.d.space.write(n) && !h.o.d.reservation.isOpenTo(h.f.id) {
 			return h.wrap("fallocate", unix.ENOSPC)
 		}
 	case store.FallocPunchHole | store.FallocKeepSize:
@@ -193,7 +193,7 @@ func (h *handle) Fallocate(mode uint32, off, n int64) error {
 
 func (h *handle) fallocate(mode uint32, off, n int64) error {
 	call := func() error { return retry(func() error { return unix.Fallocate(h.f.fd, mode, off, n) }) }
-	return h.o.d.reservation.replayAgain(call(), call)
+	return h.o.d.reservation.repeatWhileFull(h.f.id, call(), call)
 }
 
 // punch punches a range that ends behind what the file system below can have in a file.

@@ -160,27 +160,39 @@ func (o *objects) Create(ids []fid.ObjectID) error {
 	if err := o.d.Err(); err != nil {
 		return err
 	}
-	if !o.d.space.room(0) {
-		return o.wrap("create", unix.ENOSPC)
-	}
+	hasRoom := o.d.space.room(0)
 	for _, id := range ids {
-		k := folderOf(id)
-		dir, err := o.dir(k, true)
+		if !hasRoom && !o.d.reservation.hasOverdraft(id) {
+			return o.wrap("create", unix.ENOSPC)
+		}
+		err := o.create(id)
+		if o.d.reservation.hasOverdraft(id) {
+			err = o.d.reservation.repeatWhileFull(id, err, func() error { return o.create(id) })
+		}
 		if err != nil {
 			return err
 		}
-		fd, err := o.openIn(dir, fileName(id), unix.O_CREAT|unix.O_RDWR)
-		if err == nil {
-			err = o.giveToOwner(fd)
-			_ = unix.Close(fd) // nothing was written
-		}
-		if err != nil {
-			return o.wrap("create "+id.String(), err)
-		}
-		o.mu.Lock()
-		o.dirty[id], o.dirtyDirs[k] = true, true
-		o.mu.Unlock()
 	}
+	return nil
+}
+
+func (o *objects) create(id fid.ObjectID) error {
+	k := folderOf(id)
+	dir, err := o.dir(k, true)
+	if err != nil {
+		return err
+	}
+	fd, err := o.openIn(dir, fileName(id), unix.O_CREAT|unix.O_RDWR)
+	if err == nil {
+		err = o.giveToOwner(fd)
+		_ = unix.Close(fd) // nothing was written
+	}
+	if err != nil {
+		return o.wrap("create "+id.String(), err)
+	}
+	o.mu.Lock()
+	o.dirty[id], o.dirtyDirs[k] = true, true
+	o.mu.Unlock()
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/store"
 	"golang.org/x/sys/unix"
 )
@@ -42,6 +43,8 @@ type reservation struct {
 	stalled atomic.Int32
 	// replaying is Device.SetReplaying's.
 	replaying atomic.Pointer[func() bool]
+	// overdrafts has the fid.ObjectID of each object for which Overdraw was called.
+	overdrafts sync.Map
 
 	// Only who writes the database uses these three, in holdDatabase and holdFile.
 	file        *os.File // the database that end speaks of
@@ -166,10 +169,26 @@ func (r *reservation) isReplaying() bool {
 	return f != nil && (*f)()
 }
 
-// replayAgain repeats a replay's system call that has failed with err for as long as the disk is full. Any other error it returns as it is.
-func (r *reservation) replayAgain(err error, call func() error) error {
-	if isFull(err) && r.isReplaying() {
-		_ = r.awaitRoom("replay", func() bool { // If it gives up, err is the last call's.
+// Overdraw implements store.Overdrawer.
+func (o *objects) Overdraw(id fid.ObjectID) (end func()) {
+	overdrafts := &o.d.reservation.overdrafts
+	overdrafts.Store(id, true)
+	return func() { overdrafts.Delete(id) }
+}
+
+func (r *reservation) hasOverdraft(id fid.ObjectID) bool {
+	_, ok := r.overdrafts.Load(id)
+	return ok
+}
+
+// isOpenTo reports whether writes to an object may use the reserve now.
+func (r *reservation) isOpenTo(id fid.ObjectID) bool { return r.isReplaying() || r.hasOverdraft(id) }
+
+// repeatWhileFull repeats a system call that has failed with err for as long as the disk is full, if the reserve is open to its object.
+// Any other error it returns as it is.
+func (r *reservation) repeatWhileFull(id fid.ObjectID, err error, call func() error) error {
+	if isFull(err) && r.isOpenTo(id) {
+		_ = r.awaitRoom("replay or truncate", func() bool { // If it gives up, err is the last call's.
 			err = call()
 			return !isFull(err)
 		})
@@ -211,7 +230,7 @@ func (d *Device) awaitCommitRoom(l *layer) error {
 	})
 }
 
-// Stalled reports whether a commit or a replay waits for room on the disk.
+// Stalled reports whether a commit, a replay or an overdraft waits for room on the disk.
 func (d *Device) Stalled() bool { return d.reservation.stalled.Load() > 0 }
 
 // SetReplaying gives the device a function that reports whether the target replays its clients' requests now. While it does, writes to

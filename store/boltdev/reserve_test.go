@@ -132,6 +132,30 @@ func TestReplayedWriteUsesTheReserveAndThenWaits(t *testing.T) {
 	}
 }
 
+func TestOverdraftOpensTheReserveToOneObject(t *testing.T) {
+	o, fill := smallDisk(t, store.KindOST)
+	d := mustOpen(t, o)
+	defer mustClose(t, d)
+	other, data := fill(), make([]byte, 2<<20)
+	_, err := d.Statfs() // The device notices that the disk is full.
+	noError(t, err)
+	end := d.Objects().(store.Overdrawer).Overdraw(fid.ObjectID{ID: 1})
+	if err := d.Objects().Create([]fid.ObjectID{{ID: 2}}); !errors.Is(err, store.ErrNoSpace) {
+		t.Errorf("creating another object: %v", err)
+	}
+	h := newObject(t, d)
+	done := make(chan error, 1)
+	go func() { done <- h.WriteAt(data, 0) }()
+	untilStalled(t, d)
+	noError(t, os.Remove(other))
+	noError(t, <-done)
+	end()
+	fill()
+	if err := h.WriteAt(data, int64(len(data))); !errors.Is(err, store.ErrNoSpace) {
+		t.Errorf("a write after the overdraft: %v", err)
+	}
+}
+
 // The kernel reports a write error to one call only. A sync that overlaps that call must not succeed.
 func TestNoSyncSucceedsBesideOneThatFails(t *testing.T) {
 	o := options(tempDir(t))

@@ -49,7 +49,12 @@ type Change struct {
 	Outdated bool
 	// Reserved says that the sender has announced the change to the Preserver.
 	Reserved bool
+	// Overdraws lets the Preserver use the disk's reserve for the old bytes. The change must free as much, and be small.
+	Overdraws bool
 }
+
+// Frees reports whether the change frees the room of the bytes that it makes zeros or cuts off.
+func (c *Change) Frees() bool { return !c.allocates() }
 
 func (c *Change) truncates() bool { return c.Op == OpTruncate || c.Op == OpResize }
 
@@ -68,7 +73,7 @@ func (c *Change) zeroed() extent.Extent {
 
 // Zeroing describes the change for a Preserver.
 func (c *Change) Zeroing() Zeroing {
-	z := Zeroing{Extent: c.zeroed(), Truncates: c.truncates(), Mtime: c.Mtime, Reserved: c.Reserved}
+	z := Zeroing{Extent: c.zeroed(), Truncates: c.truncates(), Mtime: c.Mtime, Reserved: c.Reserved, Overdraws: c.Overdraws}
 	if c.allocates() && c.Mode&store.FallocKeepSize == 0 {
 		z.LeastSize = c.Extent.End
 	}

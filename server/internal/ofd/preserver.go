@@ -32,8 +32,8 @@ type Zeroing struct {
 	Truncates bool
 	LeastSize uint64
 	Mtime     attr.Time
-	// Reserved is that of the Change.
-	Reserved bool
+	// Reserved and Overdraws are those of the Change.
+	Reserved, Overdraws bool
 }
 
 // SizeAfter returns the size that the change gives an object of a size.

@@ -29,7 +29,8 @@
 // Saving a long range takes steps, between which cuts may fall (zeroing.go). The change counts as made when it began: the
 // old bytes are saved once, for the snapshots before that, and later snapshots get what the object will have afterwards. A
 // change of several objects begins with its reservation, and saves its images ahead (reserve.go). If the reservation
-// ends early, those images make room for the ones that a later snapshot needs (unchanged.go).
+// ends early, those images make room for the ones that a later snapshot needs (unchanged.go). If room is lacking even so,
+// the change frees the object's blocks as it saves them (overdraft.go).
 //
 // # Invariants
 //
@@ -50,5 +51,5 @@
 //
 // # Lock order
 //
-// Store.updating; ofd's Object.io; the barrier; an object's shard; then ofd's range locks, or Store.mu.
+// Store.updating or Store.overdrawing; ofd's Object.io; the barrier; an object's shard; then ofd's range locks, or Store.mu.
 package undo

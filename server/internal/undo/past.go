@@ -33,6 +33,8 @@ type past struct {
 	usage      history.Usage
 	// mustBeOnDisk says that the object's change has to wait for the commit, as it does for images.
 	mustBeOnDisk bool
+	// overdraws lets new images use the disk's reserve.
+	overdraws bool
 }
 
 // open reads the headers of an acquired object. close must follow.
@@ -255,8 +257,12 @@ func (p *past) put(seg *segment, blocks *Blocks, c *content) error {
 	if data == (Blocks{}) {
 		return nil
 	}
-	if free, err := p.s.o.Device.Statfs(); err != nil || free.Avail < uint64(max(0, seg.dataBytes()-before)) {
+	if free, err := p.s.o.Device.Statfs(); err != nil || !p.overdraws && free.Avail < uint64(max(0, seg.dataBytes()-before)) {
 		return errors.Join(err, status.Errorf(status.NoSpace, "%s has no room for the old bytes: see lctl snapshot_list", p.s.o.Name))
+	}
+	if files, ok := p.s.o.Device.Objects().(store.Overdrawer); ok && p.overdraws {
+		end := files.Overdraw(fileOf(p.id, seg.epoch))
+		defer end()
 	}
 	f, err := p.file(seg.epoch, true)
 	if err != nil {

@@ -51,6 +51,8 @@ type saving struct {
 	zeroes bool
 	// upTo is the highest epoch whose snapshot is older than the change.
 	upTo fid.Epoch
+	// overdraws is ofd.Change.Overdraws.
+	overdraws bool
 }
 
 // save publishes the header and the images that the snapshots need before a change.
@@ -64,6 +66,7 @@ func (s *Store) save(e *env.Env, ob *ofd.Object, what saving) error {
 		if headerAt(p.headers, newest) == nil || newest != p.state.epochs[len(p.state.epochs)-1] {
 			p.needHeader(newest)
 		}
+		p.overdraws = what.overdraws
 		reaches := p.reaches(epochs)
 		for _, w := range wantedBlocks(what.runs, reaches) {
 			if err := p.saveSegment(w, reaches, newest, what.zeroes); err != nil {

@@ -55,6 +55,8 @@ type Store struct {
 	mu sync.Mutex
 
 	reservations reservations
+	// overdrawing is held by the one change that may use the disk's reserve.
+	overdrawing longlock.Mutex
 
 	updating longlock.Mutex
 	serial   uint64    // of the newest order; guarded by updating

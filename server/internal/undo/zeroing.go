@@ -22,13 +22,15 @@ type zeroing struct {
 	// began is the highest epoch when the change began, if hasBegun. Later snapshots have the change.
 	began    fid.Epoch
 	hasBegun bool
+	// overdraws is ofd.Change.Overdraws.
+	overdraws bool
 	// onStep, if it is set, follows each step.
 	onStep func()
 }
 
 // BeforeZeroing implements ofd.Preserver.
 func (s *Store) BeforeZeroing(ctx context.Context, e *env.Env, ob *ofd.Object, change ofd.Zeroing) error {
-	z := zeroing{s: s, e: e, ob: ob, ext: change.Extent}
+	z := zeroing{s: s, e: e, ob: ob, ext: change.Extent, overdraws: change.Overdraws}
 	if change.Reserved {
 		z.began, z.hasBegun = s.reservations.take(ob.ID(), change.Extent)
 	}
@@ -79,7 +81,7 @@ func (z *zeroing) saveAll(ctx context.Context) error {
 }
 
 func (z *zeroing) saveStep(step extent.Extent) error {
-	what := saving{runs: []extent.Extent{step}, zeroes: true, upTo: z.began}
+	what := saving{runs: []extent.Extent{step}, zeroes: true, upTo: z.began, overdraws: z.overdraws}
 	if err := z.s.dropUnchanged(z.e, z.ob, what); err != nil {
 		return err
 	}
@@ -146,6 +148,7 @@ func (h header) after(change ofd.Zeroing) header {
 
 // putZeros gives an epoch images in which ext is zeros. It reads only the blocks that ext covers in part.
 func (p *past) putZeros(ext extent.Extent, epoch fid.Epoch) error {
+	p.overdraws = true // Only the two blocks at the ends have data, and the reservation could not count them.
 	for index := ext.Start / segmentBytes; !ext.Empty() && index*segmentBytes < ext.End; index++ {
 		list, err := p.s.layers(p.e, p.id, index, epoch)
 		if err != nil {
