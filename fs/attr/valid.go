@@ -22,6 +22,9 @@ const (
 	// ValidOpenHandle says that the change goes through a handle open for writing, so that write permission was
 	// checked at open (ftruncate).
 	ValidOpenHandle
+	// ValidFormerMtime stands alone, and says that the sender's last truncate was refused. The file gets back the mtime that it had before.
+	// Mtime is the time of the last write that the file's objects have seen.
+	ValidFormerMtime
 )
 
 // Has reports whether all bits of w are set.

@@ -248,6 +248,7 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 			return err
 		}
 		if err := c.truncateAnnounced(ctx, in, e, want.Size); err != nil {
+			c.restoreMtime(ctx, who, in, e, err)
 			return err
 		}
 		c.meta.MarkChanged(f)

@@ -225,6 +225,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	if err != nil {
 		if file := in.data(); trunc && file != nil {
 			file.Unsure() // The MDT has replied with the size 0, which the release must not report: the objects may be uncut.
+			c.restoreMtime(ctx, &mdc.Caller{Cred: attr.Cred{UID: o.uid, GID: o.gid}, Job: o.job}, in, e, err)
 		}
 		h.Release()
 		return nil, err

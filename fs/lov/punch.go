@@ -43,10 +43,13 @@ func (f *File) Truncate(ctx context.Context, size uint64, mtime attr.Time) error
 			return sp.awaitWrites(ctx, func(ctx context.Context, o *osc.Object) error { return o.PrepareTruncate(ctx, sp.e.Start) })
 		})
 	}, func() error {
-		f.changed(mtime)
 		w := f.Watch()
 		defer w.End()
-		if err := p.cutAll(size, mtime); err != nil {
+		err := p.cutAll(size, mtime)
+		if !isRefusal(err) {
+			f.changed(mtime)
+		}
+		if err != nil {
 			return err
 		}
 		if w.truncated(size) || !f.truth() {
@@ -280,9 +283,6 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n uint64, mtime 
 		return v.flush(ctx, e)
 	}
 	err = v.alone(ctx, p, prepare, func() error {
-		if mode&(PunchHole|ZeroRange) != 0 {
-			f.changed(mtime)
-		}
 		first := -1
 		if sp := p.lastSpan(off, n); sp != nil && mode&KeepSize == 0 {
 			first = sp.tag // it makes the file as long as it will be
@@ -295,6 +295,9 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n uint64, mtime 
 			err = p.reserving(apply)
 		} else {
 			err = apply()
+		}
+		if mode&(PunchHole|ZeroRange) != 0 && !isRefusal(err) {
+			f.changed(mtime)
 		}
 		if err == nil && mode&KeepSize == 0 {
 			f.grow(e.End)

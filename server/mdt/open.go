@@ -74,14 +74,16 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 	if changes && q.writerAwaitsCommit(n) {
 		commit = (*request).commitNewWriter
 	}
+	var former recordedMtime
 	if n.IsFile() && changes {
+		former = q.mtimeOf(n)
 		q.op.Txn.OpenForWrite(n, flags&posix.OTrunc != 0)
 	}
 	if q.replay.on {
 		return q.commitGranted(q.entryReply(n)) // Its client hands the open back with REOPEN, if it has it still.
 	}
 	if n.IsFile() && flags&posix.OTrunc != 0 {
-		q.h.opens.addWriter(f, q.xs, 0, n.SetattrGen) // The client cuts the objects, and is a writer until it reports.
+		q.h.opens.addTruncater(n, q.xs, former) // The client cuts the objects, and is a writer until it reports.
 	}
 	id, err := q.h.openHandle(q.xs, &q.cred, n, flags)
 	if err != nil {

@@ -21,6 +21,8 @@ type writer struct {
 	// state is what it may do, and activation numbers the request that made it active last: see stepdown.go.
 	state      wire.Writers
 	activation uint64
+	// replaced is the mtime that its last truncate has replaced.
+	replaced replacedMtime
 }
 
 // openFile is an inode that somebody has open or writes.

@@ -98,6 +98,10 @@ func (q *request) publishAttrs(n *record.Inode, a *attr.Attr, valid attr.Valid) 
 	if err := q.op.BeginAfter(q.ctx(), n.Own); err != nil {
 		return err
 	}
+	if valid == attr.ValidFormerMtime && !q.replay.on {
+		return q.restoreMtime(n, a.Mtime)
+	}
+	former := q.mtimeOf(n)
 	commit := (*request).commitGranted
 	if valid.Has(attr.ValidSize) && q.writerAwaitsCommit(n) {
 		commit = (*request).commitNewWriter
@@ -106,7 +110,7 @@ func (q *request) publishAttrs(n *record.Inode, a *attr.Attr, valid attr.Valid) 
 		return err
 	}
 	if valid.Has(attr.ValidSize) && !q.replay.on {
-		q.h.opens.addWriter(n.FID, q.xs, 0, n.SetattrGen)
+		q.h.opens.addTruncater(n, q.xs, former)
 	}
 	q.grants.revalidate(n)
 	r := q.entryReply(n)

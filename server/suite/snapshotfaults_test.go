@@ -275,6 +275,10 @@ func TestFullOSTCanDestroyASnapshot(t *testing.T) {
 	if err := os.Truncate(filepath.Join(dir, "filler"), 0); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("a truncate without room for the old bytes: %v", err)
 	}
+	shell(t, dir, `before=$(stat -c '%s %y' ../.snapshots/full/d/filler)
+		for change in 'truncate -s 1' 'cp /dev/null' 'fallocate -p -l 1G'; do
+			! $change filler && after=$(stat -c '%s %y' filler) && [ "$after" = "$before" ] || { echo "$change: $before, then $after"; exit 1; }
+		done`)
 	must(t, os.Remove(filepath.Join(dir, "filler")))
 	c.usesSoon(t, uid, 0, 0)
 	p.verify(t, c.mnt, "on a full OST")

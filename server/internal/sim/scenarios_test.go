@@ -46,6 +46,8 @@ func scenarios() map[string]scenario {
 	return map[string]scenario{
 		"del_ost keeps what parity can read":             {hosts: 3, trash: true, run: (*run).deleteOSTUnderRemovedFiles},
 		"failed truncate changes nothing":                {hosts: 3, run: (*run).truncateWithoutRoom},
+		"refused change keeps the mtime":                 {hosts: 3, run: (*run).refuseChanges},
+		"truncate outlasts its reservation":              {hosts: 3, run: (*run).loseReservation},
 		"trash that snapshots hold stays":                {hosts: 3, trash: true, run: (*run).fillUnderHeldTrash},
 		"full MDT keeps its reserve from snapshots":      {hosts: 3, run: (*run).removeOnFullMDT},
 		"restore finds new parity":                       {hosts: 4, run: restoreAfterCoding(0)},
