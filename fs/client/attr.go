@@ -247,8 +247,7 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 		if err := in.attach(ctx, e); err != nil {
 			return err
 		}
-		if err := c.truncateAnnounced(ctx, in, e, want.Size); err != nil {
-			c.restoreMtime(ctx, who, in, e, err)
+		if err := c.truncateOrRestore(ctx, who, in, e, want.Size); err != nil {
 			return err
 		}
 		c.meta.MarkChanged(f)

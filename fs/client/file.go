@@ -366,7 +366,7 @@ func (h *Handle) Fallocate(ctx context.Context, who *mdc.Caller, mode uint32, of
 	if err == nil && announces {
 		h.reserves(n)
 	}
-	if mode&lov.PunchHole == 0 || !lacksRoom(err) { // An allocation that fails may have made a part of its change.
+	if mode&lov.PunchHole == 0 || !h.in.file.WasRefused(t, err) { // An allocation that fails may have made a part of its change.
 		h.in.wrote(t)
 	}
 	h.c.meta.MarkChanged(h.in.fid)

@@ -217,7 +217,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		err = in.resume(ctx, e) // The MDT may take this writer for gone, and would not have later writers join it.
 	}
 	if err == nil && trunc {
-		err = c.truncateAnnounced(ctx, in, e, 0)
+		err = c.truncateOrRestore(ctx, &mdc.Caller{Cred: attr.Cred{UID: o.uid, GID: o.gid}, Job: o.job}, in, e, 0)
 	}
 	if trunc {
 		c.meta.MarkChanged(in.fid)
@@ -225,7 +225,6 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	if err != nil {
 		if file := in.data(); trunc && file != nil {
 			file.Unsure() // The MDT has replied with the size 0, which the release must not report: the objects may be uncut.
-			c.restoreMtime(ctx, &mdc.Caller{Cred: attr.Cred{UID: o.uid, GID: o.gid}, Job: o.job}, in, e, err)
 		}
 		h.Release()
 		return nil, err

@@ -5,21 +5,23 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/mdc"
-	"github.com/strakefs/strake/fs/status"
 )
 
-func lacksRoom(err error) bool {
-	kind := status.Of(err)
-	return kind == status.NoSpace || kind == status.Quota
+// truncateOrRestore is truncateAnnounced, and gives the file its mtime back after a refusal.
+func (c *Client) truncateOrRestore(ctx context.Context, who *mdc.Caller, in *inode, e *mdc.Entry, size uint64) error {
+	began := now()
+	err := c.truncateAnnounced(ctx, in, e, size)
+	if err != nil && in.data().WasRefused(began, err) {
+		c.restoreMtime(ctx, who, in, e)
+	}
+	return err
 }
 
-// restoreMtime has the MDT take back the mtime of a truncate, if that has failed for lack of room or quota. e is the MDT's reply to the
-// truncate. If the MDT cannot, the file keeps the later mtime, which hides no change.
-func (c *Client) restoreMtime(ctx context.Context, who *mdc.Caller, in *inode, e *mdc.Entry, failure error) {
-	if !lacksRoom(failure) {
-		return
-	}
-	c.mdts.Unpin(e) // The setattr recalls that lock.
+// restoreMtime has the MDT take back the mtime of a truncate that was refused. e is the MDT's reply to the truncate.
+// If the MDT cannot, the file keeps the later mtime, which hides no change.
+func (c *Client) restoreMtime(ctx context.Context, who *mdc.Caller, in *inode, e *mdc.Entry) {
+	c.mdts.Unpin(e)    // The setattr recalls that lock.
+	in.data().Unsure() // The reply to O_TRUNC has told this mount that the size is 0.
 	objects, err := in.data().Glimpse(ctx)
 	if err != nil {
 		return

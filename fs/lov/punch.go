@@ -45,11 +45,7 @@ func (f *File) Truncate(ctx context.Context, size uint64, mtime attr.Time) error
 	}, func() error {
 		w := f.Watch()
 		defer w.End()
-		err := p.cutAll(size, mtime)
-		if !isRefusal(err) {
-			f.changed(mtime)
-		}
-		if err != nil {
+		if err := f.noteUnlessRefused(mtime, p.cutAll(size, mtime)); err != nil {
 			return err
 		}
 		if w.truncated(size) || !f.truth() {
@@ -96,7 +92,12 @@ func (p *pins) cutAll(size uint64, mtime attr.Time) error {
 		last = -1 // no other object has anything to be cut, nor has to take over the file's end
 	}
 	cut := func() error {
-		return p.inOrder(first, last, func(sp *span) error { return sp.object.truncate(sp, mtime) })
+		return p.inOrder(first, last, func(sp *span) error {
+			if _, onOST := sp.object.(reserver); onOST && alone && size < was && longest >= 0 && sp.tag != longest {
+				return sp.object.truncate(sp, attr.Time{}) // The time goes to the one object that loses bytes, and may refuse.
+			}
+			return p.v.f.noteUnlessRefused(mtime, sp.object.truncate(sp, mtime))
+		})
 	}
 	if alone {
 		return cut()
@@ -283,21 +284,27 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n uint64, mtime 
 		return v.flush(ctx, e)
 	}
 	err = v.alone(ctx, p, prepare, func() error {
+		if mode&ZeroRange != 0 {
+			f.changed(mtime)
+		}
 		first := -1
 		if sp := p.lastSpan(off, n); sp != nil && mode&KeepSize == 0 {
 			first = sp.tag // it makes the file as long as it will be
 		}
 		apply := func() error {
-			return p.inOrder(first, -1, func(sp *span) error { return sp.object.fallocate(sp, mode|exempt, mtime) })
+			return p.inOrder(first, -1, func(sp *span) error {
+				err := sp.object.fallocate(sp, mode|exempt, mtime)
+				if mode&PunchHole == 0 {
+					return err
+				}
+				return f.noteUnlessRefused(mtime, err)
+			})
 		}
 		var err error
 		if stripes, _ := p.split(); mode&(PunchHole|ZeroRange) != 0 && len(stripes) > 1 {
 			err = p.reserving(apply)
 		} else {
 			err = apply()
-		}
-		if mode&(PunchHole|ZeroRange) != 0 && !isRefusal(err) {
-			f.changed(mtime)
 		}
 		if err == nil && mode&KeepSize == 0 {
 			f.grow(e.End)

@@ -3,6 +3,7 @@ package lov
 import (
 	"sync/atomic"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
 )
 
@@ -45,6 +46,21 @@ func (p *pins) reserving(change func() error) error {
 		withdrawReservations(stripes)
 	}
 	return err
+}
+
+// noteUnlessRefused notes the time of a truncate or punch that has ended with err, and returns err.
+func (f *File) noteUnlessRefused(mtime attr.Time, err error) error {
+	if !isRefusal(err) {
+		f.changed(mtime)
+	}
+	return err
+}
+
+// WasRefused reports whether a truncate or punch that began at a time has failed for lack of room or quota, and has changed no object.
+func (f *File) WasRefused(began attr.Time, err error) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return isRefusal(err) && f.mtime.Compare(began) < 0
 }
 
 // withdrawReservations tells the OSTs that a change will not come, for which the readers of a new snapshot would wait.

@@ -14,7 +14,7 @@ import (
 // recordedMtime is the mtime in a file's record. A write after asOf supersedes it.
 type recordedMtime struct{ mtime, asOf attr.Time }
 
-// replacedMtime is what a truncate did to a file's mtime. gen is the setattr generation that the truncate began.
+// replacedMtime is what a truncate did to a file's mtime. by and gen are the mtime and setattr generation after the truncate.
 type replacedMtime struct {
 	former recordedMtime
 	by     attr.Time
@@ -59,6 +59,7 @@ func (q *request) restoreMtime(n *record.Inode, lastWrite attr.Time) error {
 	if lastWrite.Compare(former.asOf) > 0 {
 		n.Mtime = lastWrite
 	}
+	n.State &^= record.StateMtimeSet
 	if n.Mtime.Compare(n.Ctime) > 0 { // utimes has put it into the future, and the next write must bring it back.
 		n.State |= record.StateMtimeSet
 	}

@@ -54,7 +54,7 @@ type Change struct {
 }
 
 // Frees reports whether the change frees the room of the bytes that it makes zeros or cuts off.
-func (c *Change) Frees() bool { return !c.allocates() }
+func (c *Change) Frees() bool { return !c.allocates() && !c.zeroed().Empty() }
 
 func (c *Change) truncates() bool { return c.Op == OpTruncate || c.Op == OpResize }
 

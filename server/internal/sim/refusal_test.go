@@ -15,8 +15,11 @@ import (
 func (r *run) refuseChanges() {
 	coded := r.putFiles(1, twoPlusOne())
 	r.codeFiles(coded)
-	striped := r.putFiles(2, striping{stripes: 3, copies: 1})
+	striped := r.putFiles(3, striping{stripes: 3, copies: 1})
 	m, uid := r.mounts[0], users()[0]
+	short := r.model.Live[striped[2]] // Only its first object has bytes, so no OST reserves.
+	r.must(m.truncate(background, uid, striped[2], stripeBytes, false))
+	r.model.Change(short, short.Content.Truncate(stripeBytes))
 	unreported, err := m.open(background, uid, striped[1], syscall.O_RDWR|syscall.O_DIRECT)
 	r.must(err)
 	first, err := unreported.read(background, 0, 1)

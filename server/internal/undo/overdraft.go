@@ -3,9 +3,11 @@ package undo
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/store"
@@ -26,41 +28,43 @@ func (s *Store) Change(ctx context.Context, e *env.Env, change *ofd.Change) (ofd
 	return result, err
 }
 
-// changeInSteps punches the data out of a change's range, so that each step frees the room that its images take. Then it makes the change.
+// changeInSteps makes a change in steps, of which each frees the room that its images take. They begin at the end, so that an object is
+// a beginning of its old bytes throughout a truncate. A snapshot may be cut between two steps.
 func (s *Store) changeInSteps(ctx context.Context, e *env.Env, change ofd.Change) (ofd.Result, error) {
 	e.WillWait()
 	change.Reserved = false
 	change.Overdraws = true
-	punch := change
-	punch.Op = ofd.OpPunch
-	punch.Extent = change.Zeroing().Extent
-	for !punch.Extent.Empty() {
-		var err error
-		if punch.Extent, err = s.punchFirstData(ctx, e, punch); err != nil {
+	steps, err := s.listSteps(e, change.ID, change.Zeroing().Extent)
+	if err != nil {
+		return ofd.Result{}, err
+	}
+	for _, step := range slices.Backward(steps) {
+		part := change
+		part.Extent = step
+		if _, err := s.overdraw(ctx, e, &part); err != nil {
 			return ofd.Result{}, err
 		}
 	}
 	return s.overdraw(ctx, e, &change)
 }
 
-// punchFirstData makes a punch in the first overdraftBytes of its range that may have data, and returns the range behind them.
-func (s *Store) punchFirstData(ctx context.Context, e *env.Env, punch ofd.Change) (rest extent.Extent, err error) {
-	ob, err := s.ofd.Objects.Acquire(e, punch.ID)
+// listSteps covers an object's data in rest with ranges of overdraftBytes at most.
+func (s *Store) listSteps(e *env.Env, id fid.ObjectID, rest extent.Extent) (steps []extent.Extent, err error) {
+	ob, err := s.ofd.Objects.Acquire(e, id)
 	if ob == nil {
-		return extent.Extent{}, err
+		return nil, err
 	}
-	rest = punch.Extent
+	defer s.ofd.Objects.Release(ob)
 	z := zeroing{s: s, e: e, ob: ob}
-	step, err := z.nextStep(&rest)
-	s.ofd.Objects.Release(ob)
-	if err != nil || step.Empty() {
-		return extent.Extent{}, err
+	for {
+		step, err := z.nextStep(&rest)
+		if err != nil || step.Empty() {
+			return steps, err
+		}
+		step.End = min(step.End, step.Start/segmentBytes*segmentBytes+overdraftBytes)
+		rest.Start = step.End
+		steps = append(steps, step)
 	}
-	step.End = min(step.End, step.Start/segmentBytes*segmentBytes+overdraftBytes)
-	rest.Start = step.End
-	punch.Extent = step
-	_, err = s.overdraw(ctx, e, &punch)
-	return rest, err
 }
 
 // overdraw makes a change while no other uses the disk's reserve.

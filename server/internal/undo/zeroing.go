@@ -148,7 +148,6 @@ func (h header) after(change ofd.Zeroing) header {
 
 // putZeros gives an epoch images in which ext is zeros. It reads only the blocks that ext covers in part.
 func (p *past) putZeros(ext extent.Extent, epoch fid.Epoch) error {
-	p.overdraws = true // Only the two blocks at the ends have data, and the reservation could not count them.
 	for index := ext.Start / segmentBytes; !ext.Empty() && index*segmentBytes < ext.End; index++ {
 		list, err := p.s.layers(p.e, p.id, index, epoch)
 		if err != nil {
