@@ -89,17 +89,15 @@ func (p *pins) cutAll(size uint64, mtime attr.Time) error {
 	case size > was:
 		first, last = end, -1
 	case alone && (end < 0 || end == longest):
-		last = -1 // no other object has anything to be cut, nor has to take over the file's end
+		// No other object has anything to be cut, nor has to take over the file's end. If this one refuses, none has a new mtime.
+		first, last = longest, -1
 	}
 	cut := func() error {
 		return p.inOrder(first, last, func(sp *span) error {
-			if _, onOST := sp.object.(reserver); onOST && alone && size < was && longest >= 0 && sp.tag != longest {
-				return sp.object.truncate(sp, attr.Time{}) // The time goes to the one object that loses bytes, and may refuse.
-			}
 			return p.v.f.noteUnlessRefused(mtime, sp.object.truncate(sp, mtime))
 		})
 	}
-	if alone {
+	if stripes, _ := p.split(); alone && (last < 0 || len(stripes) == 1) {
 		return cut()
 	}
 	return p.reserving(cut)

@@ -14,11 +14,10 @@ import (
 // recordedMtime is the mtime in a file's record. A write after asOf supersedes it.
 type recordedMtime struct{ mtime, asOf attr.Time }
 
-// replacedMtime is what a truncate did to a file's mtime. by and gen are the mtime and setattr generation after the truncate.
+// replacedMtime is what a truncate did to a file's mtime. by is the truncate's own mtime.
 type replacedMtime struct {
 	former recordedMtime
 	by     attr.Time
-	gen    uint32
 }
 
 func (q *request) mtimeOf(n *record.Inode) recordedMtime {
@@ -33,7 +32,7 @@ func (t *openTable) addTruncater(n *record.Inode, x *export, former recordedMtim
 	t.addWriter(n.FID, x, 0, n.SetattrGen)
 	t.peek(n.FID, func(v *openFile) {
 		if w := v.find(x); w != nil {
-			w.replaced = replacedMtime{former: former, by: n.Mtime, gen: n.SetattrGen}
+			w.replaced = replacedMtime{former: former, by: n.Mtime}
 		}
 	})
 }
@@ -43,7 +42,7 @@ func (t *openTable) mtimeBeforeTruncate(n *record.Inode, x *export) (former reco
 	t.peek(n.FID, func(v *openFile) {
 		if w := v.find(x); w != nil && !v.several {
 			former = w.replaced.former
-			ok = w.replaced.gen == n.SetattrGen && w.replaced.by == n.Mtime
+			ok = w.gen == n.SetattrGen && w.replaced.by == n.Mtime
 		}
 	})
 	return former, ok
