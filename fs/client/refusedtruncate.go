@@ -11,9 +11,13 @@ import (
 func (c *Client) truncateOrRestore(ctx context.Context, who *mdc.Caller, in *inode, e *mdc.Entry, size uint64) error {
 	began := now()
 	err := c.truncateAnnounced(ctx, in, e, size)
-	if err != nil && in.data().WasRefused(began, err) {
+	if err == nil {
+		return nil
+	}
+	if in.data().WasRefused(began, err) {
 		c.restoreMtime(ctx, who, in, e)
 	}
+	c.dropKernelAttr(in.fid) // The MDT has changed ctime and maybe the mode, and an error brings the kernel no attributes.
 	return err
 }
 

@@ -277,7 +277,9 @@ func TestFullOSTCanDestroyASnapshot(t *testing.T) {
 	}
 	shell(t, dir, `before=$(stat -c '%s %y' ../.snapshots/full/d/filler)
 		for change in 'truncate -s 1' 'cp /dev/null' 'fallocate -p -l 1G'; do
+			stat filler >/dev/null
 			! $change filler && after=$(stat -c '%s %y' filler) && [ "$after" = "$before" ] || { echo "$change: $before, then $after"; exit 1; }
+			[ "$(stat -c %z filler)" = "$(stat --cached=never -c %z filler)" ] || { echo "$change: the kernel keeps the old ctime"; exit 1; }
 		done`)
 	must(t, os.Remove(filepath.Join(dir, "filler")))
 	c.usesSoon(t, uid, 0, 0)
