@@ -34,3 +34,6 @@ const (
 	AllowancesMax    = 256
 	DelegatedSeqsMax = 1024
 )
+
+// FeatureBatchCookies says that the client takes BatchReply.cookies, and leaves room for them in the replay of a batch.
+const FeatureBatchCookies Features = 1 << 32

@@ -20,3 +20,6 @@ const (
 
 // WritersOf decodes a Writers. A value of a later release counts as the one that allows most.
 func WritersOf(n uint32) Writers { return Writers(min(n, uint32(WritersActive))) }
+
+// FeatureHandOver says that the MDT takes SizeReport.step_down and ReportSizesRequest.cancels.
+const FeatureHandOver Features = 1 << 31

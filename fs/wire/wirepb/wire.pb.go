@@ -4409,11 +4409,14 @@ type BlockingAST struct {
 	Cancel  uint32 `protobuf:"varint,7,opt,name=cancel,proto3" json:"cancel,omitempty"`
 	Discard bool   `protobuf:"varint,8,opt,name=discard,proto3" json:"discard,omitempty"`
 	// by_mode and the rest describe the lock that is wanted; by_mode is 0 when the server is short of memory.
-	ByMode        uint32 `protobuf:"varint,9,opt,name=by_mode,json=byMode,proto3" json:"by_mode,omitempty"`
-	ByStart       uint64 `protobuf:"varint,10,opt,name=by_start,json=byStart,proto3" json:"by_start,omitempty"`
-	ByEnd         uint64 `protobuf:"varint,11,opt,name=by_end,json=byEnd,proto3" json:"by_end,omitempty"`
-	ByBits        uint32 `protobuf:"varint,12,opt,name=by_bits,json=byBits,proto3" json:"by_bits,omitempty"`
-	ByGid         uint64 `protobuf:"varint,13,opt,name=by_gid,json=byGid,proto3" json:"by_gid,omitempty"`
+	ByMode  uint32 `protobuf:"varint,9,opt,name=by_mode,json=byMode,proto3" json:"by_mode,omitempty"`
+	ByStart uint64 `protobuf:"varint,10,opt,name=by_start,json=byStart,proto3" json:"by_start,omitempty"`
+	ByEnd   uint64 `protobuf:"varint,11,opt,name=by_end,json=byEnd,proto3" json:"by_end,omitempty"`
+	ByBits  uint32 `protobuf:"varint,12,opt,name=by_bits,json=byBits,proto3" json:"by_bits,omitempty"`
+	ByGid   uint64 `protobuf:"varint,13,opt,name=by_gid,json=byGid,proto3" json:"by_gid,omitempty"`
+	// lease is the directory lease from which the lock was split, 0 for none. lease_bits are the bits that the lock got then.
+	Lease         uint64 `protobuf:"fixed64,14,opt,name=lease,proto3" json:"lease,omitempty"`
+	LeaseBits     uint32 `protobuf:"varint,15,opt,name=lease_bits,json=leaseBits,proto3" json:"lease_bits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4535,6 +4538,20 @@ func (x *BlockingAST) GetByBits() uint32 {
 func (x *BlockingAST) GetByGid() uint64 {
 	if x != nil {
 		return x.ByGid
+	}
+	return 0
+}
+
+func (x *BlockingAST) GetLease() uint64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
+func (x *BlockingAST) GetLeaseBits() uint32 {
+	if x != nil {
+		return x.LeaseBits
 	}
 	return 0
 }
@@ -7697,7 +7714,9 @@ type EntryReply struct {
 	Writers     []*Writer `protobuf:"bytes,29,rep,name=writers,proto3" json:"writers,omitempty"`
 	WriterCount uint32    `protobuf:"varint,30,opt,name=writer_count,json=writerCount,proto3" json:"writer_count,omitempty"`
 	// local_opens is a wire.LocalOpens. Only a client with FeatureLocalOpens gets it.
-	LocalOpens    uint32 `protobuf:"varint,7,opt,name=local_opens,json=localOpens,proto3" json:"local_opens,omitempty"`
+	LocalOpens uint32 `protobuf:"varint,7,opt,name=local_opens,json=localOpens,proto3" json:"local_opens,omitempty"`
+	// cookie is that of the name which a create or a link has made. Servers up to 0.3.0 send none.
+	Cookie        uint64 `protobuf:"fixed64,8,opt,name=cookie,proto3" json:"cookie,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7861,6 +7880,13 @@ func (x *EntryReply) GetWriterCount() uint32 {
 func (x *EntryReply) GetLocalOpens() uint32 {
 	if x != nil {
 		return x.LocalOpens
+	}
+	return 0
+}
+
+func (x *EntryReply) GetCookie() uint64 {
+	if x != nil {
+		return x.Cookie
 	}
 	return 0
 }
@@ -8995,7 +9021,9 @@ type RenameReply struct {
 	// trash, and the nlink of a target that is unlinked, are as in UnlinkReply.
 	Trash bool `protobuf:"varint,5,opt,name=trash,proto3" json:"trash,omitempty"`
 	// recovery is what a replay of this request needs to know of its first run; the server's own format.
-	Recovery      []byte `protobuf:"bytes,15,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	Recovery []byte `protobuf:"bytes,15,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	// cookie is that of the new name. Servers up to 0.3.0 send none.
+	Cookie        uint64 `protobuf:"fixed64,6,opt,name=cookie,proto3" json:"cookie,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9070,6 +9098,13 @@ func (x *RenameReply) GetRecovery() []byte {
 		return x.Recovery
 	}
 	return nil
+}
+
+func (x *RenameReply) GetCookie() uint64 {
+	if x != nil {
+		return x.Cookie
+	}
+	return 0
 }
 
 type SetattrRequest struct {
@@ -9191,7 +9226,9 @@ type ReaddirRequest struct {
 	// want is the lock that the sender would like on each entry's inode; own of the grants is 0.
 	Want *LockWant `protobuf:"bytes,41,opt,name=want,proto3" json:"want,omitempty"`
 	// want_folder is the lock wanted on the folder itself.
-	WantFolder    *LockWant `protobuf:"bytes,42,opt,name=want_folder,json=wantFolder,proto3" json:"want_folder,omitempty"`
+	WantFolder *LockWant `protobuf:"bytes,42,opt,name=want_folder,json=wantFolder,proto3" json:"want_folder,omitempty"`
+	// lease says that the sender takes a directory lease, and Dirent.under, in place of the locks in want.
+	Lease         bool `protobuf:"varint,8,opt,name=lease,proto3" json:"lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9289,13 +9326,22 @@ func (x *ReaddirRequest) GetWantFolder() *LockWant {
 	return nil
 }
 
+func (x *ReaddirRequest) GetLease() bool {
+	if x != nil {
+		return x.Lease
+	}
+	return false
+}
+
 // ReaddirReply comes with bulk: entries, each a uvarint length and a Dirent.
 type ReaddirReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Count uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
 	Eof   bool                   `protobuf:"varint,2,opt,name=eof,proto3" json:"eof,omitempty"`
 	// locks are those granted with the answer.
-	Locks         []*LockGrant `protobuf:"bytes,40,rep,name=locks,proto3" json:"locks,omitempty"`
+	Locks []*LockGrant `protobuf:"bytes,40,rep,name=locks,proto3" json:"locks,omitempty"`
+	// lease is a new directory lease. Entries name it in under.
+	Lease         *LockGrant `protobuf:"bytes,41,opt,name=lease,proto3" json:"lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9351,6 +9397,13 @@ func (x *ReaddirReply) GetLocks() []*LockGrant {
 	return nil
 }
 
+func (x *ReaddirReply) GetLease() *LockGrant {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
 type Dirent struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Cookie uint64                 `protobuf:"fixed64,1,opt,name=cookie,proto3" json:"cookie,omitempty"`
@@ -9362,7 +9415,9 @@ type Dirent struct {
 	Attr   *Attr  `protobuf:"bytes,6,opt,name=attr,proto3" json:"attr,omitempty"`
 	Layout []byte `protobuf:"bytes,7,opt,name=layout,proto3" json:"layout,omitempty"`
 	// lock is what was granted on the entry's inode.
-	Lock          *LockGrant `protobuf:"bytes,40,opt,name=lock,proto3" json:"lock,omitempty"`
+	Lock *LockGrant `protobuf:"bytes,40,opt,name=lock,proto3" json:"lock,omitempty"`
+	// under is the client's lock or directory lease that had all wanted bits of the inode when attr was read, 0 for none.
+	Under         uint64 `protobuf:"fixed64,8,opt,name=under,proto3" json:"under,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9451,6 +9506,13 @@ func (x *Dirent) GetLock() *LockGrant {
 		return x.Lock
 	}
 	return nil
+}
+
+func (x *Dirent) GetUnder() uint64 {
+	if x != nil {
+		return x.Under
+	}
+	return 0
 }
 
 type XattrRequest struct {
@@ -9854,7 +9916,10 @@ type SizeReport struct {
 	// downgrade is the sender's DOM lock of the file. It is converted to PR if this report ends the sender's part as a writer.
 	Downgrade uint64 `protobuf:"fixed64,19,opt,name=downgrade,proto3" json:"downgrade,omitempty"`
 	// mtime_age_ns is how long ago mtime was by the sender's clock, 0 if it does not say.
-	MtimeAgeNs    int64 `protobuf:"varint,60,opt,name=mtime_age_ns,json=mtimeAgeNs,proto3" json:"mtime_age_ns,omitempty"`
+	MtimeAgeNs int64 `protobuf:"varint,60,opt,name=mtime_age_ns,json=mtimeAgeNs,proto3" json:"mtime_age_ns,omitempty"`
+	// step_down makes the file's creator an idle writer, and converts the lock in downgrade. It is ignored once the sender has opened,
+	// truncated or resumed the file. It needs FeatureHandOver.
+	StepDown      bool `protobuf:"varint,20,opt,name=step_down,json=stepDown,proto3" json:"step_down,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10029,6 +10094,13 @@ func (x *SizeReport) GetMtimeAgeNs() int64 {
 	return 0
 }
 
+func (x *SizeReport) GetStepDown() bool {
+	if x != nil {
+		return x.StepDown
+	}
+	return false
+}
+
 type CloseRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Seq    uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -10108,8 +10180,10 @@ func (x *CloseRequest) GetCancels() []uint64 {
 
 // ReportSizesRequest carries the reports and closes of many files in one request.
 type ReportSizesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reports       []*SizeReport          `protobuf:"bytes,1,rep,name=reports,proto3" json:"reports,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Reports []*SizeReport          `protobuf:"bytes,1,rep,name=reports,proto3" json:"reports,omitempty"`
+	// cancels are locks that the sender gives up. It needs FeatureHandOver.
+	Cancels       []uint64 `protobuf:"fixed64,2,rep,packed,name=cancels,proto3" json:"cancels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10147,6 +10221,13 @@ func (*ReportSizesRequest) Descriptor() ([]byte, []int) {
 func (x *ReportSizesRequest) GetReports() []*SizeReport {
 	if x != nil {
 		return x.Reports
+	}
+	return nil
+}
+
+func (x *ReportSizesRequest) GetCancels() []uint64 {
+	if x != nil {
+		return x.Cancels
 	}
 	return nil
 }
@@ -15626,7 +15707,9 @@ type BatchReply struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Recovery []byte                 `protobuf:"bytes,1,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	// expired ends the client's terms: a limit is near.
-	Expired       bool `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`
+	Expired bool `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`
+	// cookies has one for each change: that of the name which it has made, or 0. Only a client with FeatureBatchCookies gets them, and none for a resend.
+	Cookies       []uint64 `protobuf:"fixed64,3,rep,packed,name=cookies,proto3" json:"cookies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -15673,6 +15756,13 @@ func (x *BatchReply) GetExpired() bool {
 		return x.Expired
 	}
 	return false
+}
+
+func (x *BatchReply) GetCookies() []uint64 {
+	if x != nil {
+		return x.Cookies
+	}
+	return nil
 }
 
 // RecallRequest ends the client's terms and has it send its deferred changes. It also releases the inodes inos, each with the files in it,
@@ -16618,7 +16708,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x03end\x18\x03 \x01(\x04R\x03end\x12\x14\n" +
 	"\x05write\x18\x04 \x01(\bR\x05write\x12\x10\n" +
 	"\x03pid\x18\x05 \x01(\rR\x03pid\x12\x12\n" +
-	"\x04same\x18\x06 \x01(\bR\x04same\"\xc8\x02\n" +
+	"\x04same\x18\x06 \x01(\bR\x04same\"\xfd\x02\n" +
 	"\vBlockingAST\x12\x10\n" +
 	"\x03own\x18\x01 \x01(\x06R\x03own\x12\x12\n" +
 	"\x04lock\x18\x02 \x01(\x06R\x04lock\x12\x17\n" +
@@ -16633,7 +16723,10 @@ const file_wire_proto_rawDesc = "" +
 	" \x01(\x04R\abyStart\x12\x15\n" +
 	"\x06by_end\x18\v \x01(\x04R\x05byEnd\x12\x17\n" +
 	"\aby_bits\x18\f \x01(\rR\x06byBits\x12\x15\n" +
-	"\x06by_gid\x18\r \x01(\x04R\x05byGid\"=\n" +
+	"\x06by_gid\x18\r \x01(\x04R\x05byGid\x12\x14\n" +
+	"\x05lease\x18\x0e \x01(\x06R\x05lease\x12\x1d\n" +
+	"\n" +
+	"lease_bits\x18\x0f \x01(\rR\tleaseBits\"=\n" +
 	"\rBlockingBatch\x12,\n" +
 	"\x04asts\x18\x01 \x03(\v2\x18.strake.wire.BlockingASTR\x04asts\".\n" +
 	"\x12BlockingBatchReply\x12\x18\n" +
@@ -16898,7 +16991,7 @@ const file_wire_proto_rawDesc = "" +
 	"\apresent\x18\x02 \x01(\fR\apresent\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06gather\x18\x04 \x01(\x04R\x06gather\x12\x14\n" +
-	"\x05mtime\x18\x05 \x01(\x03R\x05mtime\"\xf8\x04\n" +
+	"\x05mtime\x18\x05 \x01(\x03R\x05mtime\"\x90\x05\n" +
 	"\n" +
 	"EntryReply\x12%\n" +
 	"\x04attr\x18\x01 \x01(\v2\x11.strake.wire.AttrR\x04attr\x12\x16\n" +
@@ -16921,7 +17014,8 @@ const file_wire_proto_rawDesc = "" +
 	"\awriters\x18\x1d \x03(\v2\x13.strake.wire.WriterR\awriters\x12!\n" +
 	"\fwriter_count\x18\x1e \x01(\rR\vwriterCount\x12\x1f\n" +
 	"\vlocal_opens\x18\a \x01(\rR\n" +
-	"localOpens\"6\n" +
+	"localOpens\x12\x16\n" +
+	"\x06cookie\x18\b \x01(\x06R\x06cookie\"6\n" +
 	"\x06Writer\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\fR\x06client\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\"\xea\x01\n" +
@@ -17024,7 +17118,7 @@ const file_wire_proto_rawDesc = "" +
 	" \x01(\rR\vwhiteoutOid\x12\x14\n" +
 	"\x05close\x18\v \x01(\x04R\x05close\x12.\n" +
 	"\aremover\x18\f \x01(\v2\x14.strake.wire.RemoverR\aremover\x12\x18\n" +
-	"\acancels\x18( \x03(\x06R\acancels\"\xf7\x01\n" +
+	"\acancels\x18( \x03(\x06R\acancels\"\x8f\x02\n" +
 	"\vRenameReply\x12'\n" +
 	"\x05moved\x18\x01 \x01(\v2\x11.strake.wire.AttrR\x05moved\x12)\n" +
 	"\x06target\x18\x02 \x01(\v2\x11.strake.wire.AttrR\x06target\x122\n" +
@@ -17032,7 +17126,8 @@ const file_wire_proto_rawDesc = "" +
 	"fromParent\x12.\n" +
 	"\tto_parent\x18\x04 \x01(\v2\x11.strake.wire.AttrR\btoParent\x12\x14\n" +
 	"\x05trash\x18\x05 \x01(\bR\x05trash\x12\x1a\n" +
-	"\brecovery\x18\x0f \x01(\fR\brecovery\"\xfb\x01\n" +
+	"\brecovery\x18\x0f \x01(\fR\brecovery\x12\x16\n" +
+	"\x06cookie\x18\x06 \x01(\x06R\x06cookie\"\xfb\x01\n" +
 	"\x0eSetattrRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
@@ -17041,7 +17136,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x04attr\x18\x05 \x01(\v2\x11.strake.wire.AttrR\x04attr\x12\x16\n" +
 	"\x06handle\x18\x06 \x01(\x04R\x06handle\x12\x18\n" +
 	"\acancels\x18( \x03(\x06R\acancels\x12)\n" +
-	"\x04want\x18) \x01(\v2\x15.strake.wire.LockWantR\x04want\"\xa5\x02\n" +
+	"\x04want\x18) \x01(\v2\x15.strake.wire.LockWantR\x04want\"\xbb\x02\n" +
 	"\x0eReaddirRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
@@ -17052,11 +17147,13 @@ const file_wire_proto_rawDesc = "" +
 	"\x06search\x18\a \x01(\bR\x06search\x12)\n" +
 	"\x04want\x18) \x01(\v2\x15.strake.wire.LockWantR\x04want\x126\n" +
 	"\vwant_folder\x18* \x01(\v2\x15.strake.wire.LockWantR\n" +
-	"wantFolder\"d\n" +
+	"wantFolder\x12\x14\n" +
+	"\x05lease\x18\b \x01(\bR\x05lease\"\x92\x01\n" +
 	"\fReaddirReply\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x10\n" +
 	"\x03eof\x18\x02 \x01(\bR\x03eof\x12,\n" +
-	"\x05locks\x18( \x03(\v2\x16.strake.wire.LockGrantR\x05locks\"\xd7\x01\n" +
+	"\x05locks\x18( \x03(\v2\x16.strake.wire.LockGrantR\x05locks\x12,\n" +
+	"\x05lease\x18) \x01(\v2\x16.strake.wire.LockGrantR\x05lease\"\xed\x01\n" +
 	"\x06Dirent\x12\x16\n" +
 	"\x06cookie\x18\x01 \x01(\x06R\x06cookie\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x10\n" +
@@ -17065,7 +17162,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x04mode\x18\x05 \x01(\rR\x04mode\x12%\n" +
 	"\x04attr\x18\x06 \x01(\v2\x11.strake.wire.AttrR\x04attr\x12\x16\n" +
 	"\x06layout\x18\a \x01(\fR\x06layout\x12*\n" +
-	"\x04lock\x18( \x01(\v2\x16.strake.wire.LockGrantR\x04lock\"\xe4\x01\n" +
+	"\x04lock\x18( \x01(\v2\x16.strake.wire.LockGrantR\x04lock\x12\x14\n" +
+	"\x05under\x18\b \x01(\x06R\x05under\"\xe4\x01\n" +
 	"\fXattrRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
@@ -17094,7 +17192,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\fR\x05bytes\x12\x14\n" +
 	"\x05zeros\x18\x03 \x01(\x04R\x05zeros\x12\x10\n" +
-	"\x03cut\x18\x04 \x01(\bR\x03cut\"\xa0\x04\n" +
+	"\x03cut\x18\x04 \x01(\bR\x03cut\"\xbd\x04\n" +
 	"\n" +
 	"SizeReport\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
@@ -17122,15 +17220,17 @@ const file_wire_proto_rawDesc = "" +
 	"\x03job\x18\x12 \x01(\fR\x03job\x12\x1c\n" +
 	"\tdowngrade\x18\x13 \x01(\x06R\tdowngrade\x12 \n" +
 	"\fmtime_age_ns\x18< \x01(\x03R\n" +
-	"mtimeAgeNs\"\x95\x01\n" +
+	"mtimeAgeNs\x12\x1b\n" +
+	"\tstep_down\x18\x14 \x01(\bR\bstepDown\"\x95\x01\n" +
 	"\fCloseRequest\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x16\n" +
 	"\x06handle\x18\x03 \x01(\x04R\x06handle\x12/\n" +
 	"\x06report\x18\x04 \x01(\v2\x17.strake.wire.SizeReportR\x06report\x12\x18\n" +
-	"\acancels\x18( \x03(\x06R\acancels\"G\n" +
+	"\acancels\x18( \x03(\x06R\acancels\"a\n" +
 	"\x12ReportSizesRequest\x121\n" +
-	"\areports\x18\x01 \x03(\v2\x17.strake.wire.SizeReportR\areports\"y\n" +
+	"\areports\x18\x01 \x03(\v2\x17.strake.wire.SizeReportR\areports\x12\x18\n" +
+	"\acancels\x18\x02 \x03(\x06R\acancels\"y\n" +
 	"\vReportReply\x12%\n" +
 	"\x04data\x18\x01 \x03(\v2\x11.strake.wire.DataR\x04data\x12'\n" +
 	"\x05attrs\x18\x02 \x03(\v2\x11.strake.wire.AttrR\x05attrs\x12\x1a\n" +
@@ -17696,11 +17796,12 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"void_bytes\x18\x11 \x01(\rR\tvoidBytes\x12\x16\n" +
 	"\x06offset\x18\x12 \x01(\rR\x06offset\x12\x18\n" +
-	"\aunnamed\x18\x13 \x01(\bR\aunnamed\"B\n" +
+	"\aunnamed\x18\x13 \x01(\bR\aunnamed\"\\\n" +
 	"\n" +
 	"BatchReply\x12\x1a\n" +
 	"\brecovery\x18\x01 \x01(\fR\brecovery\x12\x18\n" +
-	"\aexpired\x18\x02 \x01(\bR\aexpired\"5\n" +
+	"\aexpired\x18\x02 \x01(\bR\aexpired\x12\x18\n" +
+	"\acookies\x18\x03 \x03(\x06R\acookies\"5\n" +
 	"\rRecallRequest\x12\x12\n" +
 	"\x04inos\x18\x01 \x03(\x04R\x04inos\x12\x10\n" +
 	"\x03all\x18\x02 \x01(\bR\x03all\"#\n" +
@@ -18005,79 +18106,80 @@ var file_wire_proto_depIdxs = []int32{
 	36,  // 80: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
 	36,  // 81: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
 	37,  // 82: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
-	9,   // 83: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
-	37,  // 84: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
-	8,   // 85: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
-	36,  // 86: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
-	9,   // 87: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
-	37,  // 88: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
-	8,   // 89: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
-	85,  // 90: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
-	108, // 91: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
-	109, // 92: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
-	109, // 93: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
-	85,  // 94: strake.wire.ReportReply.data:type_name -> strake.wire.Data
-	9,   // 95: strake.wire.ReportReply.attrs:type_name -> strake.wire.Attr
-	114, // 96: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
-	8,   // 97: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
-	8,   // 98: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
-	8,   // 99: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
-	36,  // 100: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
-	8,   // 101: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
-	36,  // 102: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
-	8,   // 103: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
-	36,  // 104: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
-	8,   // 105: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
-	36,  // 106: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	182, // 107: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	131, // 108: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
-	8,   // 109: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
-	1,   // 110: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
-	136, // 111: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
-	137, // 112: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	137, // 113: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	137, // 114: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	137, // 115: strake.wire.ReserveRequest.object:type_name -> strake.wire.Object
-	137, // 116: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	137, // 117: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	137, // 118: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	137, // 119: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	137, // 120: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	137, // 121: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	153, // 122: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
-	137, // 123: strake.wire.ListedObject.object:type_name -> strake.wire.Object
-	154, // 124: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
-	183, // 125: strake.wire.Placement.parity:type_name -> strake.wire.Placement.Parity
-	2,   // 126: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
-	137, // 127: strake.wire.HealRequest.object:type_name -> strake.wire.Object
-	154, // 128: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
-	164, // 129: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
-	158, // 130: strake.wire.HealRequest.history:type_name -> strake.wire.HistoryRequest
-	157, // 131: strake.wire.HealRequest.terms:type_name -> strake.wire.Term
-	137, // 132: strake.wire.HealRequest.dismissed:type_name -> strake.wire.Object
-	164, // 133: strake.wire.Term.source:type_name -> strake.wire.FetchSource
-	3,   // 134: strake.wire.HistoryRequest.verb:type_name -> strake.wire.HistoryRequest.Verb
-	159, // 135: strake.wire.HistoryRequest.versions:type_name -> strake.wire.ObjectVersion
-	4,   // 136: strake.wire.SnapshotRequest.verb:type_name -> strake.wire.SnapshotRequest.Verb
-	184, // 137: strake.wire.SnapshotRequest.cuts:type_name -> strake.wire.SnapshotRequest.Cut
-	8,   // 138: strake.wire.SnapshotDiffRequest.caller:type_name -> strake.wire.Caller
-	137, // 139: strake.wire.FetchSource.object:type_name -> strake.wire.Object
-	166, // 140: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	137, // 141: strake.wire.HealReply.offer:type_name -> strake.wire.Object
-	159, // 142: strake.wire.HealReply.versions:type_name -> strake.wire.ObjectVersion
-	137, // 143: strake.wire.HealReply.damaged_history:type_name -> strake.wire.Object
-	8,   // 144: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	171, // 145: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	8,   // 146: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	174, // 147: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	9,   // 148: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	5,   // 149: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
-	137, // 150: strake.wire.SnapshotRequest.Cut.owners:type_name -> strake.wire.Object
-	151, // [151:151] is the sub-list for method output_type
-	151, // [151:151] is the sub-list for method input_type
-	151, // [151:151] is the sub-list for extension type_name
-	151, // [151:151] is the sub-list for extension extendee
-	0,   // [0:151] is the sub-list for field type_name
+	37,  // 83: strake.wire.ReaddirReply.lease:type_name -> strake.wire.LockGrant
+	9,   // 84: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
+	37,  // 85: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
+	8,   // 86: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
+	36,  // 87: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
+	9,   // 88: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
+	37,  // 89: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
+	8,   // 90: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
+	85,  // 91: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
+	108, // 92: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
+	109, // 93: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
+	109, // 94: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
+	85,  // 95: strake.wire.ReportReply.data:type_name -> strake.wire.Data
+	9,   // 96: strake.wire.ReportReply.attrs:type_name -> strake.wire.Attr
+	114, // 97: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
+	8,   // 98: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
+	8,   // 99: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
+	8,   // 100: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
+	36,  // 101: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
+	8,   // 102: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
+	36,  // 103: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
+	8,   // 104: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
+	36,  // 105: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
+	8,   // 106: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
+	36,  // 107: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
+	182, // 108: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	131, // 109: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
+	8,   // 110: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
+	1,   // 111: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
+	136, // 112: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
+	137, // 113: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	137, // 114: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	137, // 115: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	137, // 116: strake.wire.ReserveRequest.object:type_name -> strake.wire.Object
+	137, // 117: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	137, // 118: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	137, // 119: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	137, // 120: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	137, // 121: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	137, // 122: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	153, // 123: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
+	137, // 124: strake.wire.ListedObject.object:type_name -> strake.wire.Object
+	154, // 125: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
+	183, // 126: strake.wire.Placement.parity:type_name -> strake.wire.Placement.Parity
+	2,   // 127: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
+	137, // 128: strake.wire.HealRequest.object:type_name -> strake.wire.Object
+	154, // 129: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
+	164, // 130: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
+	158, // 131: strake.wire.HealRequest.history:type_name -> strake.wire.HistoryRequest
+	157, // 132: strake.wire.HealRequest.terms:type_name -> strake.wire.Term
+	137, // 133: strake.wire.HealRequest.dismissed:type_name -> strake.wire.Object
+	164, // 134: strake.wire.Term.source:type_name -> strake.wire.FetchSource
+	3,   // 135: strake.wire.HistoryRequest.verb:type_name -> strake.wire.HistoryRequest.Verb
+	159, // 136: strake.wire.HistoryRequest.versions:type_name -> strake.wire.ObjectVersion
+	4,   // 137: strake.wire.SnapshotRequest.verb:type_name -> strake.wire.SnapshotRequest.Verb
+	184, // 138: strake.wire.SnapshotRequest.cuts:type_name -> strake.wire.SnapshotRequest.Cut
+	8,   // 139: strake.wire.SnapshotDiffRequest.caller:type_name -> strake.wire.Caller
+	137, // 140: strake.wire.FetchSource.object:type_name -> strake.wire.Object
+	166, // 141: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	137, // 142: strake.wire.HealReply.offer:type_name -> strake.wire.Object
+	159, // 143: strake.wire.HealReply.versions:type_name -> strake.wire.ObjectVersion
+	137, // 144: strake.wire.HealReply.damaged_history:type_name -> strake.wire.Object
+	8,   // 145: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	171, // 146: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	8,   // 147: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	174, // 148: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	9,   // 149: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	5,   // 150: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
+	137, // 151: strake.wire.SnapshotRequest.Cut.owners:type_name -> strake.wire.Object
+	152, // [152:152] is the sub-list for method output_type
+	152, // [152:152] is the sub-list for method input_type
+	152, // [152:152] is the sub-list for extension type_name
+	152, // [152:152] is the sub-list for extension extendee
+	0,   // [0:152] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }

@@ -3483,6 +3483,17 @@ func (m *BlockingAST) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LeaseBits != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LeaseBits))
+		i--
+		dAtA[i] = 0x78
+	}
+	if m.Lease != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Lease))
+		i--
+		dAtA[i] = 0x71
+	}
 	if m.ByGid != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ByGid))
 		i--
@@ -6484,6 +6495,12 @@ func (m *EntryReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x7a
 	}
+	if m.Cookie != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Cookie))
+		i--
+		dAtA[i] = 0x41
+	}
 	if m.LocalOpens != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LocalOpens))
 		i--
@@ -7603,6 +7620,12 @@ func (m *RenameReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x7a
 	}
+	if m.Cookie != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Cookie))
+		i--
+		dAtA[i] = 0x31
+	}
 	if m.Trash {
 		i--
 		if m.Trash {
@@ -7807,6 +7830,16 @@ func (m *ReaddirRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xca
 	}
+	if m.Lease {
+		i--
+		if m.Lease {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x40
+	}
 	if m.Search {
 		i--
 		if m.Search {
@@ -7892,6 +7925,18 @@ func (m *ReaddirReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Lease != nil {
+		size, err := m.Lease.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xca
+	}
 	if len(m.Locks) > 0 {
 		for iNdEx := len(m.Locks) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Locks[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -7965,6 +8010,12 @@ func (m *Dirent) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x2
 		i--
 		dAtA[i] = 0xc2
+	}
+	if m.Under != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Under))
+		i--
+		dAtA[i] = 0x41
 	}
 	if len(m.Layout) > 0 {
 		i -= len(m.Layout)
@@ -8386,6 +8437,18 @@ func (m *SizeReport) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xe0
 	}
+	if m.StepDown {
+		i--
+		if m.StepDown {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa0
+	}
 	if m.Downgrade != 0 {
 		i -= 8
 		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Downgrade))
@@ -8617,6 +8680,15 @@ func (m *ReportSizesRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.Cancels) > 0 {
+		for iNdEx := len(m.Cancels) - 1; iNdEx >= 0; iNdEx-- {
+			i -= 8
+			binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Cancels[iNdEx]))
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Cancels)*8))
+		i--
+		dAtA[i] = 0x12
 	}
 	if len(m.Reports) > 0 {
 		for iNdEx := len(m.Reports) - 1; iNdEx >= 0; iNdEx-- {
@@ -13751,6 +13823,15 @@ func (m *BatchReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Cookies) > 0 {
+		for iNdEx := len(m.Cookies) - 1; iNdEx >= 0; iNdEx-- {
+			i -= 8
+			binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Cookies[iNdEx]))
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Cookies)*8))
+		i--
+		dAtA[i] = 0x1a
+	}
 	if m.Expired {
 		i--
 		if m.Expired {
@@ -16535,6 +16616,7 @@ func (m *ReaddirReply) ResetVT() {
 			mm.ResetVT()
 		}
 		f0 := m.Locks[:0]
+		m.Lease.ReturnToVTPool()
 		m.Reset()
 		m.Locks = f0
 	}
@@ -16767,8 +16849,10 @@ func (m *ReportSizesRequest) ResetVT() {
 			mm.ResetVT()
 		}
 		f0 := m.Reports[:0]
+		f1 := m.Cancels[:0]
 		m.Reset()
 		m.Reports = f0
+		m.Cancels = f1
 	}
 }
 func (m *ReportSizesRequest) ReturnToVTPool() {
@@ -18422,8 +18506,10 @@ var vtprotoPool_BatchReply = sync.Pool{
 func (m *BatchReply) ResetVT() {
 	if m != nil {
 		f0 := m.Recovery[:0]
+		f1 := m.Cookies[:0]
 		m.Reset()
 		m.Recovery = f0
+		m.Cookies = f1
 	}
 }
 func (m *BatchReply) ReturnToVTPool() {
@@ -20005,6 +20091,12 @@ func (m *BlockingAST) SizeVT() (n int) {
 	if m.ByGid != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.ByGid))
 	}
+	if m.Lease != 0 {
+		n += 9
+	}
+	if m.LeaseBits != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.LeaseBits))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -21153,6 +21245,9 @@ func (m *EntryReply) SizeVT() (n int) {
 	if m.LocalOpens != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.LocalOpens))
 	}
+	if m.Cookie != 0 {
+		n += 9
+	}
 	l = len(m.Recovery)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
@@ -21625,6 +21720,9 @@ func (m *RenameReply) SizeVT() (n int) {
 	if m.Trash {
 		n += 2
 	}
+	if m.Cookie != 0 {
+		n += 9
+	}
 	l = len(m.Recovery)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
@@ -21698,6 +21796,9 @@ func (m *ReaddirRequest) SizeVT() (n int) {
 	if m.Search {
 		n += 2
 	}
+	if m.Lease {
+		n += 2
+	}
 	if m.Want != nil {
 		l = m.Want.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
@@ -21727,6 +21828,10 @@ func (m *ReaddirReply) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.Lease != nil {
+		l = m.Lease.SizeVT()
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -21761,6 +21866,9 @@ func (m *Dirent) SizeVT() (n int) {
 	l = len(m.Layout)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.Under != 0 {
+		n += 9
 	}
 	if m.Lock != nil {
 		l = m.Lock.SizeVT()
@@ -21966,6 +22074,9 @@ func (m *SizeReport) SizeVT() (n int) {
 	if m.Downgrade != 0 {
 		n += 10
 	}
+	if m.StepDown {
+		n += 3
+	}
 	if m.MtimeAgeNs != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.MtimeAgeNs))
 	}
@@ -22010,6 +22121,9 @@ func (m *ReportSizesRequest) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if len(m.Cancels) > 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(len(m.Cancels)*8)) + len(m.Cancels)*8
 	}
 	n += len(m.unknownFields)
 	return n
@@ -24029,6 +24143,9 @@ func (m *BatchReply) SizeVT() (n int) {
 	}
 	if m.Expired {
 		n += 2
+	}
+	if len(m.Cookies) > 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(len(m.Cookies)*8)) + len(m.Cookies)*8
 	}
 	n += len(m.unknownFields)
 	return n
@@ -33363,6 +33480,35 @@ func (m *BlockingAST) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 14:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Lease", wireType)
+			}
+			m.Lease = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Lease = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
+		case 15:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LeaseBits", wireType)
+			}
+			m.LeaseBits = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LeaseBits |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -40712,6 +40858,16 @@ func (m *EntryReply) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 8:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Cookie", wireType)
+			}
+			m.Cookie = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Cookie = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		case 15:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Recovery", wireType)
@@ -43936,6 +44092,16 @@ func (m *RenameReply) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Trash = bool(v != 0)
+		case 6:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Cookie", wireType)
+			}
+			m.Cookie = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Cookie = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		case 15:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Recovery", wireType)
@@ -44433,6 +44599,26 @@ func (m *ReaddirRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Search = bool(v != 0)
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Lease", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Lease = bool(v != 0)
 		case 41:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Want", wireType)
@@ -44633,6 +44819,42 @@ func (m *ReaddirReply) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			if err := m.Locks[len(m.Locks)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 41:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Lease", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Lease == nil {
+				m.Lease = LockGrantFromVTPool()
+			}
+			if err := m.Lease.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -44849,6 +45071,16 @@ func (m *Dirent) UnmarshalVT(dAtA []byte) error {
 				m.Layout = []byte{}
 			}
 			iNdEx = postIndex
+		case 8:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Under", wireType)
+			}
+			m.Under = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Under = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		case 40:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Lock", wireType)
@@ -46194,6 +46426,26 @@ func (m *SizeReport) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Downgrade = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
 			iNdEx += 8
+		case 20:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field StepDown", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.StepDown = bool(v != 0)
 		case 60:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field MtimeAgeNs", wireType)
@@ -46492,6 +46744,58 @@ func (m *ReportSizesRequest) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 2:
+			if wireType == 1 {
+				var v uint64
+				if (iNdEx + 8) > l {
+					return io.ErrUnexpectedEOF
+				}
+				v = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+				iNdEx += 8
+				m.Cancels = append(m.Cancels, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				elementCount = packedLen / 8
+				if elementCount != 0 && len(m.Cancels) == 0 && cap(m.Cancels) < elementCount {
+					m.Cancels = make([]uint64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint64
+					if (iNdEx + 8) > l {
+						return io.ErrUnexpectedEOF
+					}
+					v = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+					iNdEx += 8
+					m.Cancels = append(m.Cancels, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Cancels", wireType)
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -59619,6 +59923,58 @@ func (m *BatchReply) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Expired = bool(v != 0)
+		case 3:
+			if wireType == 1 {
+				var v uint64
+				if (iNdEx + 8) > l {
+					return io.ErrUnexpectedEOF
+				}
+				v = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+				iNdEx += 8
+				m.Cookies = append(m.Cookies, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				elementCount = packedLen / 8
+				if elementCount != 0 && len(m.Cookies) == 0 && cap(m.Cookies) < elementCount {
+					m.Cookies = make([]uint64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint64
+					if (iNdEx + 8) > l {
+						return io.ErrUnexpectedEOF
+					}
+					v = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+					iNdEx += 8
+					m.Cookies = append(m.Cookies, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Cookies", wireType)
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
