@@ -252,6 +252,7 @@ func (c *Client) left(child *attr.Attr) {
 // giveBack gives up the locks on an inode at once.
 func (c *Client) giveBack(f fid.FID) {
 	locks := c.mdts.Of(f).Locks
+	locks.ReleaseLeased(ldlm.InodeRes(f))
 	r, ok := locks.Resource(ldlm.InodeRes(f))
 	if !ok {
 		return

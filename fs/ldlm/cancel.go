@@ -12,31 +12,36 @@ import (
 func (ns *Namespace) Cancel(now time.Duration, client ClientID, handles []Handle, fx *Effects) int {
 	n := 0
 	for _, h := range handles {
-		if ns.cancelOne(now, client, h, fx) {
+		found, lease := ns.cancelOne(now, client, h, fx)
+		if found {
 			n++
+		}
+		if lease != nil {
+			ns.freeMembers(lease)
 		}
 	}
 	return n
 }
 
-func (ns *Namespace) cancelOne(now time.Duration, client ClientID, h Handle, fx *Effects) bool {
+func (ns *Namespace) cancelOne(now time.Duration, client ClientID, h Handle, fx *Effects) (found bool, ended *DirLease) {
 	sh := ns.shardByHandle(h)
 	if sh == nil {
-		return false
+		return false, nil
 	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	l := sh.locks.find(h, client)
 	if l == nil {
 		sh.count.BadHandle++
-		return false
+		return false, nil
 	}
+	ended = l.setLeaseBits(0)
 	s := step{sh: sh, ns: ns, now: now, fx: fx}
 	res := l.res
 	s.remove(l)
 	s.reprocess(res)
 	sh.tidyLocked(res)
-	return true
+	return true, ended
 }
 
 // remove takes a lock out of all queues and forgets it.
@@ -80,7 +85,7 @@ func (s *step) deny(l *lock, k status.Kind) {
 // Evict takes all locks of a client away, granted, waiting and flock, and grants what waited for them. No AST goes to
 // the client. It returns how many there were. Precondition: no step of this client runs meanwhile, nor later.
 func (ns *Namespace) Evict(now time.Duration, client ClientID, fx *Effects) int {
-	total := 0
+	total := ns.Cancel(now, client, ns.leasesOf(client), fx) // First, or a member could be split into a shard that is done.
 	for i := range ns.shards {
 		sh := &ns.shards[i]
 		sh.mu.Lock()

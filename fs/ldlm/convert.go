@@ -64,7 +64,11 @@ func (ns *Namespace) Convert(now time.Duration, c *Conversion, fx *Effects) Repl
 		s.reprocess(l.res)
 		return Reply{Outcome: Granted, Handle: l.handle, Desc: l.desc()}
 	}
-	if want := l.wanting(mode, bits); c.NoWait &&
+	want := l.wanting(mode, bits)
+	if !s.splitLeases(l.res, &want) {
+		return Reply{Outcome: Denied, Status: status.NoMemory}
+	}
+	if c.NoWait &&
 		(l.has(markBlocked) || s.conflictsGranted(l.res, &want) || s.conflictsConverting(l.res, &want) || s.conflictsWaiting(l.res, &want)) {
 		return Reply{Outcome: Denied, Status: status.Again}
 	}
@@ -99,6 +103,7 @@ func (l *lock) target(c *Conversion) (Mode, Bits, status.Kind) {
 func (s *step) become(l *lock, mode Mode, bits Bits) {
 	l.res.drop(l)
 	l.mode, l.bits = mode, bits
+	l.setLeaseBits(bits)
 	l.res.add(l)
 }
 

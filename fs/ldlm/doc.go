@@ -19,6 +19,7 @@
 //   - early cancel: cancels of one's own locks that travel with the request that would call them back.
 //   - SLV, pool: server lock volume, and the two halves of what keeps the number of locks near a server's memory.
 //   - asker: the user and job for whom a lock was asked. All processes of a client use the lock afterwards.
+//   - directory lease: one lock that stands for those of many files of a directory, its members (dirlease.go).
 //   - pinned: in use on a client. Unused locks are in the LRU.
 //
 // # Invariants
@@ -39,7 +40,7 @@
 //
 // # Lock order
 //
-// Lock order: shard.mu, waitGraph.mu. lvbState.mu is taken with neither held, but where the resource has no other user;
+// Lock order: DirLease.mu, shard.mu, waitGraph.mu. lvbState.mu is taken with neither held, but where the resource has no other user;
 // it is held across LVB methods and nothing else is taken under it. No two shards are locked together.
 //
 // README.md has the states and the rules of each type in more detail.

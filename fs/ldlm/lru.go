@@ -124,7 +124,7 @@ func (ns *Namespace) TrimUnlessUsed(now time.Duration, p *LRU, used UsedSince, t
 			to = sh.cancelLocked(l, to)
 		}
 		sh.mu.Unlock()
-		if !goes {
+		if !goes || to[len(to)-1].Res.IsDirLease() { // The policy has to be made anew without its members.
 			return to
 		}
 	}

@@ -53,6 +53,7 @@ type Namespace struct {
 	lvb       LVBMethods
 	shards    []shard
 	waits     waitGraph
+	leased    leaseCounts
 
 	contendedLocks   atomic.Int64
 	contentionWindow atomic.Int64
@@ -71,6 +72,8 @@ type shard struct {
 	locks   lockTable
 	table   table
 	clients map[ClientID]*list // its locks here; kept until Evict or Forget
+	// members has the first member of a lease for each inode number (server).
+	members map[uint64]*member
 	// unused is the LRU: on a mirror granted locks without a user, on a server granted locks of clients, oldest first.
 	unused list
 	// suspended is the locks that were taken out of their waiting queues.

@@ -70,6 +70,9 @@ func (r ResID) String() string {
 	case TypeFlock:
 		return r.FID().String() + " flock"
 	case TypeInodeBits:
+		if r.IsDirLease() {
+			return r.FID().String() + " lease"
+		}
 		return fmt.Sprintf("%v.0x%x ibits", r.FID(), r.Hash)
 	}
 	return fmt.Sprintf("[0x%x:0x%x] plain", r.Seq, r.OID)

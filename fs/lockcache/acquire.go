@@ -112,6 +112,9 @@ func (c *Cache) Match(w *ldlm.Wanted) (Grant, bool) {
 	if !c.usable.Load() {
 		return Grant{}, false
 	}
+	if member, ok := c.leases.match(w); ok {
+		return member, true
+	}
 	m, ok := c.ns.Match(w)
 	if !ok {
 		return Grant{}, false
@@ -168,10 +171,13 @@ func (c *Cache) Unpin(h ldlm.Handle) {
 		c.leaving.end(h)
 		return
 	}
+	if h>>56 == memberShard>>56 {
+		h = c.leases.unpin(h)
+	}
 	var fx ldlm.Effects
 	c.ns.Unpin(c.now(), h, &fx)
 	c.carryOut(&fx)
-	if most := c.set.most.Load(); most > 0 && c.ns.UnusedCount() > most {
+	if most := c.set.most.Load(); most > 0 && c.ns.UnusedCount()+c.LeasedFiles() > most {
 		handover.Wake(c.kick)
 	}
 }

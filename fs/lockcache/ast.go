@@ -89,7 +89,11 @@ func (c *Cache) blocking(m *wirepb.BlockingAST, fx *ldlm.Effects) error {
 		return err
 	}
 	own, remote := about.Own, about.Remote
-	if own == 0 {
+	if m.Lease != 0 {
+		if own = c.leases.split(about, ldlm.Split{Lease: ldlm.Handle(m.Lease), Bits: ldlm.Bits(m.LeaseBits)}); own == 0 {
+			return status.BadHandle
+		}
+	} else if own == 0 {
 		var known bool
 		if own, known = c.adoption.find(c, about.Res, remote, recall); !known {
 			return status.BadHandle

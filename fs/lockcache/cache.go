@@ -205,6 +205,7 @@ type Cache struct {
 	cancelMemory sync.Pool
 	called       called
 	adoption     adoption
+	leases       dirLeases
 	shedding     shedding
 	hints        hints
 	granted      grantedFlocks
@@ -247,6 +248,7 @@ func New(o Options) *Cache {
 	c.waiters.init()
 	c.called.init()
 	c.adoption.init()
+	c.leases.init(c)
 	c.hints.init()
 	c.leaving.init()
 	c.revokes.init(c, o.Revokers)
@@ -366,7 +368,7 @@ func (c *Cache) lose(keep, recovering bool) {
 	}
 	c.life.Lock()
 	c.epoch++
-	held := c.dropAll(recovering)
+	held := c.leases.lose(c.dropAll(recovering))
 	if keep {
 		// Applications' requests that are parked are made once more.
 		c.waiters.fail(errAgain, func(w *waiter) bool { return w.flock && w.parked })

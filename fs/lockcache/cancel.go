@@ -22,7 +22,7 @@ const (
 	cancelGather = 2 * time.Millisecond
 )
 
-// cancelled is a lock whose cancel is to be sent. own is 0 when the mirror does not have it.
+// cancelled is a lock whose cancel is to be sent. own is 0 when the mirror does not have it, and remote too for a close alone.
 type cancelled struct {
 	own, remote ldlm.Handle
 	// close is the handle of a cached open of the inode res that is closed first, 0 for none.
@@ -138,7 +138,7 @@ func (s *cancelling) add(l cancelled) {
 	s.batch = append(s.batch, l)
 	if j := l.convert; j != nil {
 		s.req.Converts = append(s.req.Converts, &wirepb.ConvertRequest{Lock: uint64(l.remote), Bits: uint32(j.desc.Bits &^ j.bits)})
-	} else {
+	} else if l.remote != 0 {
 		s.req.Locks = append(s.req.Locks, uint64(l.remote))
 	}
 	if l.close != 0 {

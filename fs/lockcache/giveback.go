@@ -142,7 +142,11 @@ func (c *Cache) revoke(ctx context.Context, j *job) {
 			c.leaving.begin(j.leave)
 		}
 		*r = Revocation{Lock: j.own, Res: j.res, Desc: j.desc, Bits: j.bits, Discard: j.discard, Why: j.why, Data: j.data}
-		c.o.Owner.Revoke(ctx, r)
+		if lease, isLease := j.data.(*dirLease); isLease {
+			c.leases.revoke(ctx, lease, j)
+		} else {
+			c.o.Owner.Revoke(ctx, r)
+		}
 		if r.Close != 0 {
 			c.stillOpen(j.res, j.close)
 			j.close = r.Close

@@ -176,6 +176,8 @@ func (c *Cache) register(reg *stats.Registry) {
 	c.registerPool(reg, at+"pool.")
 	c.registerParams(reg, at)
 	reg.Func(at+"lock_called_count", "Locks called back and not given back yet.", c.called.len)
+	reg.Func(at+"lease_count", "Directory leases. Each is one of the locks.", c.leases.count)
+	reg.Func(at+"leased_files", "Files that directory leases cover, in place of a lock for each.", c.LeasedFiles)
 	reg.Func(at+"cancel_queue", "Locks whose cancel is queued or not answered.", c.cancels.depth)
 	reg.Func(at+"revoke_queue", "Called-back locks that are queued for, or in, their owner's hands.", c.revokes.depth)
 }

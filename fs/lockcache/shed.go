@@ -26,7 +26,8 @@ func (c *Cache) Shed(id ldlm.ResID) {
 	}
 }
 
-// Part is some inode bits of a resource's locks, or with Bits 0 the whole locks.
+// Part is some inode bits of a resource's locks, or with Bits 0 the whole locks. Bits of a file in a directory lease are given up
+// for all files of that lease, since only that spares the recalls.
 type Part struct {
 	Res  ldlm.ResID
 	Bits ldlm.Bits
@@ -50,18 +51,28 @@ func (c *Cache) shed(list []Part) {
 	defer c.cancels.hurry()
 	var fx ldlm.Effects
 	for _, part := range list {
-		r, _ := c.Resource(part.Res)
-		for i := 0; i < len(r.Holders) && c.ctx.Err() == nil; i++ {
-			l := &r.Holders[i]
-			if part.Bits != 0 && l.Desc.Bits&part.Bits == 0 {
-				continue
-			}
-			fx.List = fx.List[:0]
-			c.ns.CallBack(c.now(), l.Handle, &ldlm.Recall{Bits: part.Bits}, &fx)
-			for k := range fx.List {
-				j := c.jobOf(&fx.List[k], WhyUnused)
-				c.perform(&j)
-			}
+		if part.Bits == 0 {
+			c.leases.shed(part.Res)
+		} else if lease, isMember := c.leases.leaseOf(part.Res); isMember {
+			c.shedLocks(Part{Res: lease, Bits: part.Bits}, &fx)
+		}
+		c.shedLocks(part, &fx)
+	}
+}
+
+// shedLocks gives back the locks of one resource. fx is scratch memory.
+func (c *Cache) shedLocks(part Part, fx *ldlm.Effects) {
+	r, _ := c.Resource(part.Res)
+	for i := 0; i < len(r.Holders) && c.ctx.Err() == nil; i++ {
+		l := &r.Holders[i]
+		if part.Bits != 0 && l.Desc.Bits&part.Bits == 0 {
+			continue
+		}
+		fx.List = fx.List[:0]
+		c.ns.CallBack(c.now(), l.Handle, &ldlm.Recall{Bits: part.Bits}, fx)
+		for k := range fx.List {
+			j := c.jobOf(&fx.List[k], WhyUnused)
+			c.perform(&j)
 		}
 	}
 }

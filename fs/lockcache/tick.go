@@ -60,12 +60,13 @@ func (c *Cache) trim() {
 	}
 	var used ldlm.UsedSince
 	if user, ok := c.o.Owner.(User); ok {
-		used = user.UsedSince
+		used = c.leases.usedSince(user)
 	}
 	c.spawn(func() {
 		for asked := c.trims.Load(); asked > 0; asked = c.trims.Add(-asked) {
 			c.unuse(c.ctx, WhyUnused, func(to []ldlm.Cancel) []ldlm.Cancel {
 				p := c.set.policy()
+				p.Max = max(1, p.Max-int(c.LeasedFiles()))
 				return c.ns.TrimUnlessUsed(c.now(), &p, used, to)
 			})
 		}

@@ -159,6 +159,12 @@ func (m *MDC) Late(op wire.Op, body []byte) {
 	switch op {
 	case wire.OpLookup, wire.OpGetattr, wire.OpOpen, wire.OpCreate, wire.OpLink, wire.OpSetattr, wire.OpSetLayout,
 		wire.OpLayoutIntent, wire.OpLayoutEdit, wire.OpSwapLayouts:
+	case wire.OpReaddir:
+		var p wirepb.ReaddirReply
+		if p.UnmarshalVT(body) == nil && p.Lease != nil { // Later listings would name a lease that this client does not know.
+			m.locks.Return(p.Lease)
+		}
+		return
 	default:
 		return
 	}

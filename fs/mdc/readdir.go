@@ -28,6 +28,8 @@ type Page struct {
 	// EOF says that the folder ends with them.
 	EOF    bool
 	window lockcache.Window
+	// listing is nil unless the request has asked for a directory lease.
+	listing *lockcache.Listing
 }
 
 // Readdir fetches a page. With Want, adopt each entry's lock and then call EndPage.
@@ -41,6 +43,8 @@ func (m *MDC) Readdir(ctx context.Context, c *Caller, f fid.FID, p *Page) error 
 	defer r.ReturnToVTPool()
 	if q.Want != nil {
 		m.locks.Expect(&p.window)
+		p.listing = m.locks.BeginListing()
+		q.Lease = p.listing != nil
 	}
 	var err error
 	p.N, err = m.call(ctx, wire.OpReaddir, q, r, p.Buf)
@@ -48,12 +52,19 @@ func (m *MDC) Readdir(ctx context.Context, c *Caller, f fid.FID, p *Page) error 
 	if err != nil {
 		p.N = 0
 		m.EndPage(p)
+	} else if q.Lease && r.Lease != nil {
+		p.listing.Adopt(&p.window, r.Lease)
 	}
 	return err
 }
 
 // Adopt enters the lock of an entry of the page and returns it pinned, 0 for none: Unpin it when the entry is cached.
 func (m *MDC) Adopt(p *Page, d *Dirent) (ldlm.Handle, ldlm.Bits) {
+	if d.msg.Under != 0 && p.listing != nil {
+		if h := p.listing.Pin(ldlm.InodeRes(d.FID), p.Want, ldlm.Handle(d.msg.Under)); h != 0 {
+			return h, p.Want
+		}
+	}
 	if d.msgLock.Lock == 0 || m.locks == nil {
 		return 0, 0
 	}
@@ -73,6 +84,10 @@ func (m *MDC) Unpin(h ldlm.Handle) { m.locks.Unpin(h) }
 
 // EndPage tells that all locks of a page were adopted.
 func (m *MDC) EndPage(p *Page) {
+	if p.listing != nil {
+		p.listing.End()
+		p.listing = nil
+	}
 	if m.locks != nil {
 		m.locks.Done(&p.window)
 	}

@@ -19,6 +19,8 @@ func PutBlocking(m *wirepb.BlockingAST, e *ldlm.Effect) {
 	m.Own, m.Lock = uint64(e.Remote), uint64(e.Handle)
 	m.ResSeq, m.ResOid, m.ResHash, m.ResType = e.Res.Seq, e.Res.OID, e.Res.Hash, uint32(e.Res.Type)
 	m.Cancel, m.Discard = recallBits(e.Cancel), e.Discard
+	split, _ := e.Data.(ldlm.Split)
+	m.Lease, m.LeaseBits = uint64(split.Lease), uint32(split.Bits)
 	m.ByMode, m.ByBits, m.ByGid = uint32(e.Desc.Mode), uint32(e.Desc.Bits), e.Desc.GID
 	m.ByStart, m.ByEnd = e.Desc.Extent.Start, e.Desc.Extent.End
 }

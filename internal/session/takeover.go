@@ -69,7 +69,7 @@ const manyLocks = 1000
 func (s *Session) Lighten(ctx context.Context) {
 	_ = s.writeBack.ReleaseAll(ctx) // Settle reports what fails.
 	for _, locks := range s.lockCaches() {
-		if locks.UnusedCount() >= manyLocks {
+		if locks.UnusedCount()+locks.LeasedFiles() >= manyLocks {
 			_, _ = locks.Clear(ctx)
 		}
 	}

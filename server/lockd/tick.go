@@ -172,10 +172,11 @@ const (
 // guard keeps the memory of locks below the process's limits: above the first one the oldest are called back, above the
 // second one new ones are parked.
 func (s *Server) guard(k *work) {
-	bytes := s.ns.LockCount() * lockBytesMost
+	members := s.leasedFiles() * ldlm.MemberBytes
+	bytes := s.ns.LockCount()*lockBytesMost + members
 	if s.shared.near(s, bytes) {
 		st := s.ns.Stats()
-		bytes = st.LockBytes + int64(st.Table.Bytes)
+		bytes = st.LockBytes + int64(st.Table.Bytes) + members
 	}
 	if s.shared.report(s, bytes) {
 		s.ns.Reclaim(s.now(), reclaimRound, &k.fx)

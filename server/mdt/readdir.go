@@ -34,6 +34,9 @@ type dirScan struct {
 	// locks are those granted on the entries, spare are those of them that are not sent.
 	locks [mdd.BatchSize]wirepb.LockGrant
 	spare []uint64
+	// under is Dirent.under of each entry, and lease the grant of the page's directory lease.
+	under [mdd.BatchSize]ldlm.Handle
+	lease wirepb.LockGrant
 }
 
 // readdir answers with entries behind a cookie, in cookie order, "." and ".." first. An entry's cookie never changes, so
@@ -67,6 +70,10 @@ func (q *request) readdir() error {
 		}
 	}
 	r.Count = p.count
+	r.Lease = nil
+	if p.lease != nil {
+		r.Lease = &q.list.lease
+	}
 	q.c.Reply, q.c.ReplyBulk = r, p.b[:p.used]
 	return nil
 }
@@ -96,6 +103,8 @@ type page struct {
 	want  ldlm.Bits
 	stamp record.Stamp
 	locks []wirepb.LockGrant
+	// lease is nil until an entry needs one.
+	lease *ldlm.DirLease
 }
 
 // fillPage adds entries behind cookie until the page is full or, then eof, none is left.
@@ -139,7 +148,7 @@ func (p *page) end() (eof bool, err error) {
 }
 
 // lockedMin is about what an entry with attributes and a lock takes: more of a batch are not locked than may fit.
-const lockedMin = 128
+const lockedMin = 96
 
 // pageLocks bounds the locks of one page, so that two pages in flight are within sentMax.
 const pageLocks = sentMax / 2
@@ -147,6 +156,7 @@ const pageLocks = sentMax / 2
 // addBatch adds scanned entries, with locks on their inodes if they are wanted. False when the page is full.
 func (p *page) addBatch(folder fid.FID, entries []record.Dirent) (bool, error) {
 	p.locks = nil
+	clear(p.q.list.under[:])
 	if p.plus && p.want != 0 {
 		if err := p.lock(folder, entries); err != nil {
 			return false, err
@@ -158,7 +168,7 @@ func (p *page) addBatch(folder fid.FID, entries []record.Dirent) (bool, error) {
 		if i < len(p.locks) && p.locks[i].Lock != 0 {
 			g = &p.locks[i]
 		}
-		if ok, err := p.add(&entries[i], g); err != nil || !ok {
+		if ok, err := p.add(&entries[i], g, p.q.list.under[i]); err != nil || !ok {
 			return false, err
 		}
 	}
@@ -175,7 +185,11 @@ func (p *page) lock(folder fid.FID, entries []record.Dirent) error {
 	}
 	p.locks = q.list.locks[:n]
 	for i := range p.locks {
-		p.lockEntry(&entries[i], &p.locks[i])
+		p.locks[i].Lock = 0
+		q.list.under[i] = p.cover(&entries[i])
+		if q.list.under[i] == 0 {
+			p.lockEntry(&entries[i], &p.locks[i])
+		}
 	}
 	if p.want&ldlm.Lookup == 0 {
 		return nil
@@ -191,12 +205,43 @@ func (p *page) lock(folder fid.FID, entries []record.Dirent) error {
 	}
 	p.stamp = q.to.Content
 	for i := range p.locks {
-		if g := &p.locks[i]; g.Lock != 0 && !q.op.Txn.LeadsTo(folder, entries[i].Name, entries[i].Child) {
+		if q.op.Txn.LeadsTo(folder, entries[i].Name, entries[i].Child) {
+			continue
+		}
+		q.list.under[i] = 0
+		if g := &p.locks[i]; g.Lock != 0 {
 			q.list.spare = append(q.list.spare, g.Lock)
 			g.Lock = 0
 		}
 	}
 	return nil
+}
+
+// cover returns a lock or a directory lease by which the client has all that it wants of an entry's inode, and adds the inode to the page's
+// lease if there is none. With 0 the inode needs a new lock of its own. Subdirectories get one, since they outlast their parent's listing.
+func (p *page) cover(d *record.Dirent) ldlm.Handle {
+	q := p.q
+	if !q.req.readdir.Lease || p.dir.IsAlias() {
+		return 0
+	}
+	locks := q.h.ldlm.Namespace()
+	if held := locks.Covering(q.xs.locks.ID(), d.Child, p.want); held != 0 {
+		return held
+	}
+	if d.IsDir() || q.grants.withoutWriters(d.Child, p.want) != p.want {
+		return 0
+	}
+	if p.lease == nil {
+		p.lease = q.h.ldlm.GrantDirLease(q.op.Env, q.grants.recipient(), p.dir, p.want, &q.list.lease)
+		if p.lease == nil {
+			return 0
+		}
+		q.grants.granted = append(q.grants.granted, uint64(p.lease.Handle))
+	}
+	if !locks.AddMember(p.lease, d.Child) {
+		return 0
+	}
+	return p.lease.Handle
 }
 
 // lockEntry grants what is wanted of one entry's inode.
@@ -234,7 +279,7 @@ func (p *page) unlock() {
 func (p *page) addDots(n *record.Inode, cookie uint64) (bool, error) {
 	const kind = attr.TypeDir >> 12
 	if cookie < record.CookieDot {
-		if ok, err := p.add(&record.Dirent{Cookie: record.CookieDot, Kind: kind, Child: n.FID, Name: p.q.dots[:1]}, nil); err != nil || !ok {
+		if ok, err := p.add(&record.Dirent{Cookie: record.CookieDot, Kind: kind, Child: n.FID, Name: p.q.dots[:1]}, nil, 0); err != nil || !ok {
 			return ok, err
 		}
 	}
@@ -242,18 +287,19 @@ func (p *page) addDots(n *record.Inode, cookie uint64) (bool, error) {
 	if l, ok := n.Parent(); ok && !p.q.guard.isTop(n.FID.Live()) {
 		up = l.Dir
 	}
-	return p.add(&record.Dirent{Cookie: record.CookieDotDot, Kind: kind, Child: up, Name: p.q.dots[:2]}, nil)
+	return p.add(&record.Dirent{Cookie: record.CookieDotDot, Kind: kind, Child: up, Name: p.q.dots[:2]}, nil, 0)
 }
 
 // add adds one entry, with the lock on its inode if it has one: its length as a uvarint, then a wirepb.Dirent. False if it
 // does not fit. With attributes asked for, an entry whose inode went meanwhile is left out, and one whose inode cannot be read has none.
-func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
+func (p *page) add(d *record.Dirent, g *wirepb.LockGrant, under ldlm.Handle) (bool, error) {
 	q := p.q
 	m := &q.rep.dirent
 	m.Cookie, m.Name = d.Cookie, d.Name
 	m.Seq, m.Oid = uint64(d.Child.Seq), d.Child.OID
 	m.Mode = uint32(d.Kind) << 12
 	m.Attr, m.Layout, m.Lock = nil, nil, nil
+	m.Under = 0
 	if p.plus {
 		switch err := q.op.Txn.GetChild(p.dir, d, &q.child); {
 		case err == nil:
@@ -261,6 +307,9 @@ func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
 			p.attach(m)
 			if m.Lock = g; g != nil && ldlm.Bits(g.Bits)&ldlm.Update != 0 && !q.grants.mayUpdate(&q.child) {
 				m.Lock = nil
+			}
+			if under != 0 && q.grants.mayUpdate(&q.child) {
+				m.Under = uint64(under)
 			}
 		case mdd.IsGone(err):
 			return true, nil

@@ -9,6 +9,8 @@ export interface Namespace extends Origin {
   lock_unused_count?: number
   lock_called_count?: number
   resource_count?: number
+  lease_count?: number
+  leased_files?: number
   granted?: number
   cancelled?: number
   converted?: number

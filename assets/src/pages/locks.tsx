@@ -35,6 +35,8 @@ const took = (t: Histogram | undefined, which: 'p50Ns' | 'p99Ns'): number | unde
 const counts: Column<Namespace>[] = [
   name,
   figure('Locks', (n) => n.lock_count),
+  figure('Leases', (n) => n.lease_count),
+  figure('Leased files', (n) => n.leased_files),
   figure('Resources', (n) => n.resource_count),
   figure('Queued', (n) => n.lock_waiting_count),
   figure('Grants', (n) => n.per_sec?.granted, perSecond),
@@ -60,6 +62,8 @@ const conflicts: Column<Namespace>[] = [
 const caches: Column<Namespace>[] = [
   name,
   figure('Locks', (n) => n.lock_count),
+  figure('Leases', (n) => n.lease_count),
+  figure('Leased files', (n) => n.leased_files),
   figure('Unused', (n) => n.lock_unused_count),
   figure('Unused limit', (n) => n.lru_size),
   figure('Kept for', (n) => n.lru_max_age, age),
@@ -84,6 +88,7 @@ export function LocksPage() {
     <>
       <Verdict health={locks.health} sub={`${plural(servers.length, 'lock server')}. Pick a resource to see its queues.`}>
         <Cell name="Locks" value={sum(current, (n) => n.lock_count)}>{`on ${plural(sum(current, (n) => n.resource_count) ?? 0, 'resource')}`}</Cell>
+        <Cell name="Directory leases" value={sum(current, (n) => n.lease_count)}>{`for ${plural(sum(current, (n) => n.leased_files) ?? 0, 'file')}`}</Cell>
         <Cell name="Waiting" value={waiting}>{locks.waits?.[0] && `the longest for ${age(locks.waits[0].ms)}`}</Cell>
         <SeriesCell name="Granted" series="lockGrant" say={perSecond} />
         <SeriesCell name="Called back" series="lockCallBack" say={perSecond} />
