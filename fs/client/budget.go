@@ -31,13 +31,13 @@ const (
 // mounts: each may hold an equal part.
 type Budget struct {
 	mu     sync.Mutex
-	limit  int64                                 // bytes; guarded by mu
-	caches map[*lockcache.Cache]*metacache.Pages // of each mount; guarded by mu
+	limit  int64                                     // bytes; guarded by mu
+	caches map[*lockcache.Cache]*metacache.DirTables // of each mount; guarded by mu
 }
 
 // NewBudget makes the budget of a process on a machine with memoryBytes of memory; 0 takes the most there is.
 func NewBudget(memoryBytes uint64) *Budget {
-	b := &Budget{limit: budgetMost, caches: make(map[*lockcache.Cache]*metacache.Pages)}
+	b := &Budget{limit: budgetMost, caches: make(map[*lockcache.Cache]*metacache.DirTables)}
 	if memoryBytes != 0 {
 		b.limit = int64(max(budgetLow, min(memoryBytes/budgetPart, budgetMost)))
 	}
@@ -68,7 +68,7 @@ func (b *Budget) describe(s *stats.TableStats) {
 }
 
 // join gives a mount's lock cache and its pages their part.
-func (b *Budget) join(c *lockcache.Cache, p *metacache.Pages, prefix string, reg *stats.Registry) {
+func (b *Budget) join(c *lockcache.Cache, p *metacache.DirTables, prefix string, reg *stats.Registry) {
 	b.mu.Lock()
 	b.caches[c] = p
 	b.shareLocked()
@@ -105,9 +105,9 @@ func (b *Budget) shareLocked() {
 		return
 	}
 	share := b.limit / int64(len(b.caches))
-	each := max((share-share/metacache.PagesPart-spareBytes)/metacache.InodeBytes, leastObjects)
+	each := max((share-share/metacache.TablesPart-spareBytes)/metacache.InodeBytes, leastObjects)
 	for c, p := range b.caches {
 		c.SetCeiling(int(each))
-		p.SetLimit(share / metacache.PagesPart)
+		p.SetLimit(share / metacache.TablesPart)
 	}
 }

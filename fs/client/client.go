@@ -171,7 +171,7 @@ func newClient(o Options, mdts *lmv.Table) *Client {
 		o.Owner.attach(c, mdts.First())
 	}
 	if o.Budget != nil {
-		o.Budget.join(o.Locks, &c.meta.Pages, o.StatsPrefix, o.Stats)
+		o.Budget.join(o.Locks, &c.meta.Tables, o.StatsPrefix, o.Stats)
 	}
 	for i := range retireWorkers {
 		c.retire.workers.Go(func() { c.retireLoop(i < lateWorkers) })

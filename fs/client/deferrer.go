@@ -8,9 +8,11 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/dom"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
 )
 
 // This file is what the metadata write-back cache (internal/writeback), which stands in front of a Client, needs of it.
@@ -76,6 +78,19 @@ func (c *Client) tellRenamed(r *mdc.Renaming, out *mdc.Renamed) {
 func (c *Client) Outdate(f fid.FID) {
 	c.meta.Changed(f)
 	c.meta.Names.Forget(f.Ino())
+}
+
+// MadeHeld tells of a new directory that the Deferrer holds. NameAdded and NameRemoved, or Outdate, must follow each deferred change of its names.
+func (c *Client) MadeHeld(dir, parent fid.FID) { c.meta.Tables.Made(dir, parent, 0) }
+
+// NameAdded tells that the MDT has acknowledged a deferred change which gives an inode a name. cookie is 0 if the MDT has not told it.
+func (c *Client) NameAdded(at Entry, inode *attr.Attr, cookie uint64, transno wire.Transno) {
+	c.meta.DeferredEntryChanged(at.Parent, transno, metacache.Added(at.Name, inode, cookie))
+}
+
+// NameRemoved is NameAdded for a change that takes a name away.
+func (c *Client) NameRemoved(at Entry, transno wire.Transno) {
+	c.meta.DeferredEntryChanged(at.Parent, transno, metacache.Removed(at.Name))
 }
 
 // TakeBack makes the kernel forget what it was told of an inode with one name. It waits for no request.

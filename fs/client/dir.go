@@ -16,9 +16,6 @@ import (
 // million names is some hundreds of requests, while a folder handle stays small.
 const dirBuffer = 192 << 10
 
-// namesBuffer holds at least as many entries without attributes as twice that does with them.
-const namesBuffer = 64 << 10
-
 // alwaysTold is how many entries of a Read have their attributes even if the kernel has these. By their use it decides whether to ask for more.
 const alwaysTold = 4
 
@@ -50,8 +47,6 @@ type Dir struct {
 	ent mdc.Dirent
 	// pending says that ent was decoded and not taken. guarded by mu
 	pending bool
-	// held says that locks on most entries of the next page are likely to be held already. guarded by mu
-	held bool
 	// first says that no entry of the page has been delivered. guarded by mu
 	first bool
 	// nextPage is nil unless it has been asked for. guarded by mu
@@ -71,7 +66,7 @@ func (c *Client) OpenDir(ctx context.Context, who *mdc.Caller, f fid.FID, flags 
 	if err := c.openDir(ctx, who, f, flags, e); err != nil {
 		return nil, err
 	}
-	d := &Dir{c: c, f: f, who: *who, handle: e.Handle, sizes: new(listing), held: c.meta.Names.Knows(f.Ino()) || c.deferrer().Holds(f)}
+	d := &Dir{c: c, f: f, who: *who, handle: e.Handle, sizes: new(listing)}
 	d.opened, d.atime = e.Attr, c.atimePolicy(&e.Attr, flags)
 	d.who.Groups = append([]uint32(nil), who.Groups...)
 	return d, nil
@@ -182,46 +177,26 @@ func (d *Dir) fetch(ctx context.Context, plus bool) error {
 	if d.buf == nil {
 		d.buf = d.c.dirBuffers.Get().(*[dirBuffer]byte)[:]
 	}
-	if n, eof, ok := d.c.meta.Pages.Read(d.f, d.at, plus, d.buf); ok {
+	if n, eof, ok := d.c.meta.Tables.Read(d.f, d.at, plus, d.buf); ok {
 		d.next, d.eof = d.buf[:n], eof
 		return nil
 	}
 	p := mdc.Page{Cookie: d.at, Plus: plus, Buf: d.buf}
-	var before metacache.LockedEntries
-	if plus && d.held {
-		// Names cost the MDT a fifth, and are all that is missing where the attributes are cached.
-		if err := d.ask(ctx, &mdc.Page{Cookie: d.at, Buf: d.buf[:namesBuffer]}, nil); err != nil || d.c.meta.Pages.Covered(d.next, false) {
-			return err
-		}
-		before, d.held = d.c.meta.Locked(d.next)
-		if !d.eof {
-			p.Buf = d.buf[:2*namesBuffer] // No more entries than those.
-		}
-	}
-	if plus && !d.held {
+	if plus {
 		p.Want = metacache.Wanted
 	}
-	return d.ask(ctx, &p, before)
-}
-
-// ask fetches a page. before is what was known of its entries, as far as these were.
-func (d *Dir) ask(ctx context.Context, p *mdc.Page, before metacache.LockedEntries) error {
-	d.next, d.eof = nil, false
+	d.next = nil
 	mdt, meta := d.c.mdts.Of(d.f).MDC, d.c.meta
-	request := meta.BeginPage(d.f, before)
-	err := mdt.Readdir(ctx, &d.who, d.f, p)
-	if err != nil {
+	request := meta.BeginLookup(d.f)
+	if err := mdt.Readdir(ctx, &d.who, d.f, &p); err != nil {
 		return err
 	}
-	if p.Plus {
-		defer mdt.EndPage(p)
-		e := d.c.entry()
-		defer d.c.putEntry(e)
-		if d.held, err = meta.KeepEntries(&request, d.f, p, &d.ent, e); err != nil {
-			return err
-		}
+	defer mdt.EndPage(&p)
+	e := d.c.entry()
+	defer d.c.putEntry(e)
+	if err := meta.KeepPage(&request, d.f, &p, &d.ent, e); err != nil {
+		return err
 	}
-	meta.KeepPage(&request, d.f, p)
 	d.next, d.eof = d.buf[:p.N], p.EOF
 	return nil
 }

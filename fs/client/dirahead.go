@@ -17,7 +17,7 @@ type pageAhead struct {
 // fetchAhead begins to fetch the page behind d.ent, the last entry of the present one. It does so only once the cache has proved large enough
 // for the inodes of several pages, and not for ReadNarrow, whose pages overlap. Precondition: d.mu is held.
 func (d *Dir) fetchAhead() {
-	if !d.wide || d.eof || d.held || !d.c.meta.InLargeDirectory(d.ent.FID) {
+	if !d.wide || d.eof || !d.c.meta.InLargeDirectory(d.ent.FID) {
 		return
 	}
 	p := &pageAhead{dir: Dir{c: d.c, f: d.f, who: d.who, at: d.ent.Cookie}, done: make(chan struct{})}
@@ -34,12 +34,12 @@ func (d *Dir) turnPage(ctx context.Context, plus bool) error {
 	d.nextPage = nil
 	if p != nil && p.dir.at == d.at && handover.Await(ctx, p.done) == nil && p.err == nil {
 		d.c.dirBuffers.Put((*[dirBuffer]byte)(d.buf))
-		d.buf, d.next, d.eof, d.held = p.dir.buf, p.dir.next, p.dir.eof, p.dir.held
+		d.buf, d.next, d.eof = p.dir.buf, p.dir.next, p.dir.eof
 		d.ent.FID, d.ent.Cookie = p.dir.ent.FID, p.dir.ent.Cookie
 	} else if err := d.fetch(ctx, plus); err != nil {
 		return err
 	}
-	if plus && d.ent.Cookie > d.at { // Only a page that has come from the MDT with attributes has been decoded.
+	if plus && d.ent.Cookie > d.at { // Only a page that has come from the MDT has been decoded.
 		d.fetchAhead()
 	}
 	return nil

@@ -25,7 +25,7 @@ type kernelListing struct {
 // Filling that cache would slow down a walk, so the directory must have been listed before. A listing that moves the access time must reach the client.
 func (d *Dir) CacheInKernel(isWide func() bool) bool {
 	meta := d.c.meta
-	if d.f.IsAlias() || !meta.Pages.HasFirst(d.f) || d.AtimeDue(&d.opened) || !isWide() || !meta.KernelListings.Claim(d.f) {
+	if d.f.IsAlias() || !meta.Tables.WasListed(d.f) || d.AtimeDue(&d.opened) || !isWide() || !meta.KernelListings.Claim(d.f) {
 		return false
 	}
 	d.width.Do(func() { d.wide = true })

@@ -118,13 +118,16 @@ func (c *Client) Make(ctx context.Context, who *mdc.Caller, parent fid.FID, entr
 	if err := c.mdts.Of(parent).MDC.Create(ctx, who, parent, entry, what, e); err != nil {
 		return err
 	}
-	c.meta.EntriesChanged(&pk, parent, &e.Parent, e.Transno)
+	c.meta.EntriesChanged(&pk, parent, &e.Parent, e.Transno, metacache.Added(entry, &e.Attr, e.Cookie))
 	c.deferrer().Entered(e.Parent, entry, 1)
 	c.meta.KeepChange(&k, e, named)
 	*a = e.Attr
 	switch {
 	case a.IsDir() && e.Bits&ldlm.Update != 0:
 		c.meta.Names.Begin(a.FID.Ino())
+		if a.Under != 0 {
+			c.meta.Tables.Made(a.FID, parent, a.Under)
+		}
 	case a.IsFile():
 		if err := c.fill(ctx, e, nil, a); err != nil {
 			return err
@@ -174,7 +177,7 @@ func (c *Client) Link(ctx context.Context, who *mdc.Caller, f, parent fid.FID, e
 	if err := c.mdts.Of(parent).MDC.Link(ctx, who, f, parent, entry, e); err != nil {
 		return err
 	}
-	c.meta.EntriesChanged(&pk, parent, &e.Parent, e.Transno)
+	c.meta.EntriesChanged(&pk, parent, &e.Parent, e.Transno, metacache.Added(entry, &e.Attr, e.Cookie))
 	c.deferrer().Entered(e.Parent, entry, 1)
 	c.meta.KeepChange(&k, e, named)
 	err := c.fill(ctx, e, in, a)
@@ -212,7 +215,7 @@ func (c *Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	if err != nil {
 		return err
 	}
-	c.meta.EntriesChanged(&pk, parent, &out.Parent, out.Transno)
+	c.meta.EntriesChanged(&pk, parent, &out.Parent, out.Transno, metacache.Removed(entry))
 	c.deferrer().Entered(out.Parent, entry, -1)
 	c.meta.Removed(hidden)
 	c.meta.Names.Remove(parent.Ino(), entry)
@@ -304,10 +307,7 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 	if err != nil {
 		return err
 	}
-	c.meta.EntriesChanged(&from, r.From, &out.FromParent, out.Transno)
-	if r.To != r.From {
-		c.meta.EntriesChanged(&to, r.To, &out.ToParent, out.Transno)
-	}
+	c.entriesRenamed(&from, &to, r, &out)
 	c.tellRenamed(r, &out)
 	c.meta.Renamed(moved, target, &out, r.Flags&RenameExchange != 0)
 	if r.Flags&(RenameExchange|RenameWhiteout) == 0 && out.Moved.FID != out.Target.FID {
@@ -325,6 +325,17 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 		return err
 	}
 	return c.settle(ctx, &out.ToParent, r.To)
+}
+
+// entriesRenamed tells the cache what a rename has made of its directories. Their tables follow a plain one only.
+func (c *Client) entriesRenamed(from, to *metacache.Request, r *mdc.Renaming, out *mdc.Renamed) {
+	var removed, added []metacache.TableEntry
+	if r.Flags&(RenameExchange|RenameWhiteout) == 0 && out.Moved.FID != out.Target.FID {
+		removed = append(removed, metacache.Removed(r.FromName))
+		added = append(added, metacache.Added(r.ToName, &out.Moved, out.Cookie))
+	}
+	c.meta.EntriesChanged(from, r.From, &out.FromParent, out.Transno, removed...)
+	c.meta.EntriesChanged(to, r.To, &out.ToParent, out.Transno, added...)
 }
 
 // SyncDir waits until the newest change of a folder and of its entries is on the MDT's disk.

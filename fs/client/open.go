@@ -139,7 +139,7 @@ func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 		return nil, err
 	}
 	if e.HasParent {
-		c.meta.EntriesChanged(&pk, parent, &e.Parent, e.Transno)
+		c.meta.EntriesChanged(&pk, parent, &e.Parent, e.Transno, metacache.Added(entry, &e.Attr, e.Cookie))
 		c.deferrer().Entered(e.Parent, entry, 1)
 	}
 	c.meta.KeepChange(&k, e, named)

@@ -63,6 +63,8 @@ type Entry struct {
 	// Parent holds the folder's attributes after the change if HasParent.
 	Parent    attr.Attr
 	HasParent bool
+	// Cookie is that of the name which the request has made, 0 if the MDT does not tell.
+	Cookie uint64
 	// Transno numbers the change, 0 for an answer that changed nothing.
 	Transno wire.Transno
 	// Want are the bits of a lock on the inode that the answer should bring. Set it before each call; 0 asks for none.
@@ -323,6 +325,7 @@ func (e *Entry) take(op wire.Op, p *wirepb.EntryReply) error {
 	e.Handle, e.Created, e.SingleUse = p.Handle, p.Created, p.SingleUse
 	e.Capabilities, e.Ticket, e.Squashed = append(e.Capabilities[:0], p.Capabilities...), p.Ticket, p.Squashed
 	e.OtherWriters = wire.WritersOf(p.OtherWriters)
+	e.Cookie = p.Cookie
 	e.HasParent, e.HasData = p.Parent != nil, p.Data != nil
 	if err := e.Data.take(p.Data); err != nil {
 		return err

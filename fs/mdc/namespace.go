@@ -165,6 +165,8 @@ type Renamed struct {
 	Moved, Target        attr.Attr
 	FromParent, ToParent attr.Attr
 	Transno              wire.Transno
+	// Cookie is that of the new name, 0 if the MDT does not tell.
+	Cookie uint64
 	// Close is set before the call: the handle of a cached open, which the MDT closes if it is that of a target that is replaced; 0 for none.
 	Close uint64
 }
@@ -200,6 +202,7 @@ func (m *MDC) Rename(ctx context.Context, c *Caller, r *Renaming, out *Renamed) 
 		return err
 	}
 	m.trashOn.Store(p.Trash)
+	out.Cookie = p.Cookie
 	if err := wire.Attr(p.Moved, &out.Moved); err != nil {
 		return err
 	}

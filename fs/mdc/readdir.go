@@ -130,3 +130,15 @@ func DecodeDirent(b []byte, d *Dirent) ([]byte, error) {
 	}
 	return b[w+int(n):], nil
 }
+
+// EncodeName writes d without its attributes into b, for DecodeDirent. It returns the length, or 0 if b is too short.
+func (d *Dirent) EncodeName(b []byte) int {
+	d.msg = wirepb.Dirent{Cookie: d.Cookie, Name: d.Name, Seq: uint64(d.FID.Seq), Oid: d.FID.OID, Mode: d.Mode}
+	size := d.msg.SizeVT()
+	if len(b) < binary.MaxVarintLen16+size {
+		return 0
+	}
+	head := binary.PutUvarint(b, uint64(size))
+	_, _ = d.msg.MarshalToSizedBufferVT(b[head : head+size]) // Only a nested message could fail.
+	return head + size
+}

@@ -23,7 +23,8 @@ import (
 
 // mdtFeatures are those that a session states to the MDT.
 const mdtFeatures = wire.FeatureData | wire.FeatureAwaitOST | wire.FeatureCloseFlushes | wire.FeatureDamaged | wire.FeatureSharing |
-	wire.FeatureMirror | wire.FeatureTruncateNotice | wire.FeatureWideDefault | wire.FeatureErasure | wire.FeatureStepDown | wire.FeatureLocalOpens
+	wire.FeatureMirror | wire.FeatureTruncateNotice | wire.FeatureWideDefault | wire.FeatureErasure | wire.FeatureStepDown | wire.FeatureLocalOpens |
+	wire.FeatureBatchCookies
 
 // mdtLink is the connection to the MDT. It passes the MDT's callbacks, evictions and recoveries on to the client and the write-back cache.
 type mdtLink struct {

@@ -115,6 +115,7 @@ func (c *Cache) makeTop(ctx context.Context, who *mdc.Caller, parent fid.FID, na
 	if err == nil && r.making[ino] && a.NoXattr && a.Flags&^attr.FlagProjInh == 0 {
 		n := &inode{attr: *a, at: entry{parent.Ino(), name}, template: what.Inherited, changed: c.log.acked}
 		c.tree.inodes[ino], c.tree.names[n.at] = n, n
+		c.o.Client.MadeHeld(what.FID, parent)
 		if dir := c.tree.inodes[n.at.dir]; dir != nil {
 			c.tree.countOther(dir, name, -1)
 		}

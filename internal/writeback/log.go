@@ -18,8 +18,8 @@ const (
 	untilCloseDelay = 400 * time.Millisecond
 	// batchBytes leaves room in a request's body for what a replay adds.
 	batchBytes = wire.BodyMax - 8<<10
-	// changeBytes is the most that a change and its caller take of a request besides their strings.
-	changeBytes = 176
+	// changeBytes is the most that a change and its caller take of a request besides their strings, with its cookie in a replay.
+	changeBytes = 184
 	// weightMax is the most that one change weighs, and so the most bytes of a file that the cache keeps.
 	weightMax = 128 << 10
 )

@@ -1,10 +1,12 @@
 package writeback
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -154,8 +156,39 @@ func (c *Cache) endBatchLocked(err error) {
 	if s.reply.Expired {
 		c.rights.epoch++
 	}
+	for i, ch := range s.batch {
+		var cookie uint64
+		if i < len(s.reply.Cookies) {
+			cookie = s.reply.Cookies[i]
+		}
+		c.tellNamesLocked(ch, cookie, err == nil && !s.encoder.gone[ch.n])
+	}
 	c.doneLocked(s.batch)
 	s.busy = false
+}
+
+// tellNamesLocked keeps the listings that package client caches in step with a change of the present batch.
+func (c *Cache) tellNamesLocked(ch *change, cookie uint64, stored bool) {
+	if ch.dir == nil {
+		return
+	}
+	to, transno := c.o.Client, c.sender.request.Transno
+	at := client.Entry{Parent: ch.dir.attr.FID, Name: ch.name}
+	switch {
+	case !stored:
+		to.Outdate(at.Parent)
+		to.Outdate(cmp.Or(ch.toDir, ch.dir).attr.FID)
+	case ch.kind == wire.ChangeCreate:
+		to.NameAdded(at, &ch.n.attr, cookie, transno)
+		if ch.n.attr.IsDir() {
+			to.MadeHeld(ch.n.attr.FID, at.Parent)
+		}
+	case ch.kind == wire.ChangeRename:
+		to.NameRemoved(at, transno)
+		to.NameAdded(client.Entry{Parent: ch.toDir.attr.FID, Name: ch.toName}, &ch.n.attr, cookie, transno)
+	default:
+		to.NameRemoved(at, transno)
+	}
 }
 
 // doneLocked takes the oldest changes out of the log.
@@ -163,11 +196,6 @@ func (c *Cache) doneLocked(batch []*change) {
 	for _, ch := range batch {
 		c.log.acked++
 		c.log.weight -= ch.weight
-		for _, dir := range [...]*inode{ch.dir, ch.toDir} {
-			if dir != nil {
-				c.o.Client.Outdate(dir.attr.FID) // It may have cached pages of a listing.
-			}
-		}
 		if ch.unnamed {
 			c.startReleaseLocked(ch.n)
 		}

@@ -56,7 +56,10 @@ func (q *request) serveBatch(m *wirepb.BatchRequest) error {
 	q.op.By.Promised = true
 	q.op.BeginCompound()
 	b := newBatch(&q.op, &q.guard, &q.change, m.Layouts)
+	cookies := &q.rep.cookies
+	cookies.Cookies = cookies.Cookies[:0]
 	for _, c := range m.Changes {
+		q.op.Txn.Cookie = 0
 		if int(c.Caller) >= len(m.Callers) {
 			err = errNotDeferrable
 		} else if err = q.as(m.Callers[c.Caller]); err == nil {
@@ -65,6 +68,7 @@ func (q *request) serveBatch(m *wirepb.BatchRequest) error {
 		if err != nil {
 			return fmt.Errorf("mdt: deferred change of %v %q: %w", fid.FromIno(c.Ino), c.Name, err)
 		}
+		cookies.Cookies = append(cookies.Cookies, q.op.Txn.Cookie)
 	}
 	return q.commitBatch(m, holder, b.charges)
 }
@@ -144,6 +148,9 @@ func (q *request) commitBatch(m *wirepb.BatchRequest, holder *inodeHolder, charg
 	}
 	if err := q.commit(r); err != nil {
 		return err
+	}
+	if q.x.Features().Has(wire.FeatureBatchCookies) && !q.replay.on {
+		_ = extendReply(q.op.Env, q.c, &q.rep.cookies) // Without them the client asks for its next listing.
 	}
 	q.h.countBatch(m, q.op.By.Now)
 	return nil

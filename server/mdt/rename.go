@@ -103,6 +103,7 @@ func (q *request) renameReply(r *mdd.Rename) *wirepb.RenameReply {
 	q.putAttr(&q.rep.parent, &r.FromDir)
 	q.putAttr(&q.rep.parent2, r.ToDir())
 	m.Moved, m.Target = &q.rep.attr, nil
+	m.Cookie = q.op.Txn.Cookie
 	m.FromParent, m.ToParent = &q.rep.parent, &q.rep.parent2
 	if r.HasTarget {
 		q.putRemoved(&q.rep.attr2, &r.Other)

@@ -82,6 +82,7 @@ func (q *request) entryReply(n *record.Inode) *wirepb.EntryReply {
 func (q *request) commitEntry(r *wirepb.EntryReply, dir *record.Inode) error {
 	q.putAttr(&q.rep.parent, dir)
 	r.Parent = &q.rep.parent
+	r.Cookie = q.op.Txn.Cookie
 	if err := q.commit(r); err != nil {
 		return err
 	}

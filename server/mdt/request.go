@@ -122,6 +122,8 @@ type replies struct {
 	data     wirepb.Data
 	// finalAttrs is the part of report that is not stored.
 	finalAttrs wirepb.ReportReply
+	// cookies is the part of the reply to a batch that is not stored.
+	cookies wirepb.BatchReply
 }
 
 // requestOf is the request of an Env, made at its first use.

@@ -35,9 +35,9 @@ type Options struct {
 // Cache is one client's. Safe for concurrent use.
 type Cache struct {
 	// Names has all names of the directories that this client has made or keeps adding to, while it holds their UPDATE locks.
-	Names *nameset.Set
-	Pages Pages
-	Opens Opens
+	Names  *nameset.Set
+	Tables DirTables
+	Opens  Opens
 	// KernelListings has the directories that the kernel lists by itself.
 	KernelListings KernelListings
 
@@ -68,10 +68,10 @@ func New(o Options) *Cache {
 	}
 	c := &Cache{Names: nameset.New(o.NamesMax), mdts: o.MDTs, deferred: o.Deferred}
 	c.inodes.init(o.LargeTables)
-	c.KernelListings.init(&c.Pages, &c.kernel)
+	c.KernelListings.init(&c.Tables, &c.kernel)
 	c.changes.init(o.MDTs)
-	c.Pages.init(o.MDTs, &c.inodes, &c.changes)
-	c.Pages.deferred = o.Deferred
+	c.Tables.init(o.MDTs, &c.inodes, &c.changes)
+	c.Tables.deferred = o.Deferred
 	c.Opens.init(o.MDTs, &c.inodes, &c.changes)
 	c.sharing.init(o.MDTs, &c.inodes, o.InUse)
 	return c
@@ -248,6 +248,12 @@ func (c *Cache) LosesNames(dir fid.FID) bool { return c.sharing.losingNames.has(
 // MarkChanged keeps the replies that are under way about an inode out of the cache. Call it when this client's change has
 // its reply, and before the kernel learns of it.
 func (c *Cache) MarkChanged(f fid.FID) {
+	c.markEntriesChanged(f)
+	c.Tables.drop(f)
+}
+
+// markEntriesChanged is MarkChanged for a directory whose table follows the change.
+func (c *Cache) markEntriesChanged(f fid.FID) {
 	c.changes.mark(f.Ino())
 	c.KernelListings.outdate(f)
 }

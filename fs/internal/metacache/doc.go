@@ -1,4 +1,4 @@
-// Package metacache is what a client caches under the MDTs' locks: names, attributes, layouts, extended attributes, pages of
+// Package metacache is what a client caches under the MDTs' locks: names, attributes, layouts, extended attributes, tables of
 // directories and opens for reading. It also records what the kernel may cache of those, and invalidates that before a lock
 // is released. It sends no request except the close of a cached open, and knows neither open files nor their data.
 //
@@ -28,5 +28,5 @@
 // Invariant: the loss of one MDT's locks drops nothing that another MDT's locks cover.
 //
 // Lock order: inode.mu, then a bucket of one of the maps, dirIndex.mu, recalledNames.mu, or a mutex of packages mdc or dom.
-// A bucket comes before Pages.mu. sharing.mu stands alone. None is held across a request or a call of the Kernel.
+// DirTables.mu comes before a bucket. sharing.mu stands alone. None is held across a request or a call of the Kernel.
 package metacache

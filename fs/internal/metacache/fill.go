@@ -24,6 +24,8 @@ type Request struct {
 	// at is the point among this client's changes, and evictionEpoch that of the inode's MDT.
 	at            uint64
 	evictionEpoch uint32
+	// table is that of a directory whose entries are to change, or nil.
+	table *dirTable
 }
 
 // Held are the bits that were held when the request was sent.
@@ -171,15 +173,16 @@ func (c *Cache) KeepReported(r *Request, a *attr.Attr) bool {
 
 // BeginEntries comes before a request that changes a directory's entries.
 func (c *Cache) BeginEntries(dir fid.FID) Request {
-	var r Request
+	r := Request{table: c.Tables.find(dir)}
 	c.inodes.snapshot(dir, &r)
 	return r
 }
 
 // EntriesChanged caches a directory's attributes from the reply to such a request. Parallel changes get their replies in
-// any order, so the highest transno counts.
-func (c *Cache) EntriesChanged(r *Request, dir fid.FID, a *attr.Attr, transno wire.Transno) {
-	c.MarkChanged(dir)
+// any order, so the highest transno counts. Without changes, the directory's table is dropped.
+func (c *Cache) EntriesChanged(r *Request, dir fid.FID, a *attr.Attr, transno wire.Transno, changes ...TableEntry) {
+	c.markEntriesChanged(dir)
+	c.Tables.enter(r.table, dir, transno, changes)
 	n := r.inode
 	if n == nil {
 		return
@@ -198,6 +201,14 @@ func (c *Cache) EntriesChanged(r *Request, dir fid.FID, a *attr.Attr, transno wi
 		n.attr.NoXattr = noXattr
 		n.attr.Under = n.epoch
 	}
+}
+
+// DeferredEntryChanged is EntriesChanged for a change of write-back that the MDT has acknowledged.
+func (c *Cache) DeferredEntryChanged(dir fid.FID, transno wire.Transno, change TableEntry) {
+	c.markEntriesChanged(dir)
+	c.Tables.enter(c.Tables.find(dir), dir, transno, []TableEntry{change})
+	c.Invalidate(dir)
+	c.Names.Forget(dir.Ino())
 }
 
 // Unlinked notes that this client has removed an inode's last name, and closes its cached open.

@@ -22,7 +22,7 @@ const lossSlots = 256
 // dropped before the lock is released, and when the MDT has acknowledged a change by this client. While write-back defers a change,
 // the kernel itself refuses the pages, by the i_version of the directory.
 type KernelListings struct {
-	pages  *Pages
+	tables *DirTables
 	kernel *kernelLink
 	// kept and handles are keyed by the directory. handles counts its caching handles.
 	kept    *xsync.Map[fid.FID, *KernelListing]
@@ -38,8 +38,8 @@ type KernelListing struct {
 	losses uint32
 }
 
-func (k *KernelListings) init(pages *Pages, kernel *kernelLink) {
-	k.pages = pages
+func (k *KernelListings) init(tables *DirTables, kernel *kernelLink) {
+	k.tables = tables
 	k.kernel = kernel
 	k.kept = xsync.NewMap[fid.FID, *KernelListing]()
 	k.handles = xsync.NewMap[fid.FID, int]()
@@ -80,15 +80,15 @@ func (k *KernelListings) Release(dir fid.FID) {
 func (k *KernelListings) Begin(dir fid.FID) *KernelListing {
 	k.Drop(dir) // The kernel would continue a listing that was given up.
 	l := &KernelListing{began: time.Now(), losses: k.lossesOf(dir.Ino()).Load()}
-	l.before.at = k.pages.changes.now()
-	k.pages.inodes.snapshot(dir, &l.before)
+	l.before.at = k.tables.changes.now()
+	k.tables.inodes.snapshot(dir, &l.before)
 	return l
 }
 
 // Keep leaves the kernel its pages, if the directory is as it was at Begin.
 func (k *KernelListings) Keep(dir fid.FID, l *KernelListing) {
 	k.kept.Store(dir, l) // First, so that a change either finds the listing or is seen below.
-	if !l.before.holdsNames() || !k.pages.isUnchanged(dir, l.before.epoch, l.before.at) {
+	if !l.before.holdsNames() || !k.tables.isUnchanged(dir, l.before.epoch, l.before.at) {
 		k.Drop(dir)
 	}
 }
@@ -116,7 +116,7 @@ func (k *KernelListings) outdate(f fid.FID) {
 
 func (k *KernelListings) outdateAllOf(mdt *lmv.MDT) {
 	for dir := range k.kept.Range {
-		if k.pages.mdts.Of(dir) == mdt {
+		if k.tables.mdts.Of(dir) == mdt {
 			k.Drop(dir)
 		}
 	}

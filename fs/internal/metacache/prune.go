@@ -55,7 +55,7 @@ func (c *Cache) Listed(e *mdc.Dirent, since int64) (fresh bool) {
 // now. Once the listing has outgrown the cache, its files leave the kernel before their locks go, so that no name has to
 // be expired then.
 func (c *Cache) PruneBehind(f fid.FID, count int64) {
-	if count < largeDirectory || count*InodeBytes < c.Pages.limit.Load()*PagesPart {
+	if count < largeDirectory || count*InodeBytes < c.Tables.limit.Load()*TablesPart {
 		return
 	}
 	n := c.inodes.find(f)

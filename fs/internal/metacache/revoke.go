@@ -57,6 +57,7 @@ func (c *Cache) Revoke(f fid.FID, bits ldlm.Bits, recalled bool) (handle uint64)
 	n.mu.Unlock()
 
 	c.KernelListings.outdate(f)
+	c.Tables.drop(f)
 	if empty {
 		c.inodes.drop(n)
 	}

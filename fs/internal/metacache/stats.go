@@ -36,13 +36,13 @@ func (c *Cache) Register(reg *stats.Registry, at string, describeLimit func(*sta
 		s.Bytes = s.Entries * nameBytes
 		s.Rule = "names of the inodes in the table objects"
 	})
-	reg.Table(at+"pages", "Pages of folders, as READDIR answered them, under the folders' locks.", func(s *stats.TableStats) {
-		p := &c.Pages
-		describe(s, p.byKey)
+	reg.Table(at+"pages", "Directories whose names are known in the order of a listing.", func(s *stats.TableStats) {
+		p := &c.Tables
+		describe(s, p.byIno)
 		s.Hits, s.Misses = p.hits.Load(), p.misses.Load()
 		s.Created, s.Evictions = p.created.Load(), p.evicted.Load()
 		s.Bytes, s.LimitBytes = p.size(), p.limit.Load()
-		s.Rule = fmt.Sprintf("1/%d of the mount's share of max_cached_objects_mb", PagesPart)
+		s.Rule = fmt.Sprintf("1/%d of the mount's share of max_cached_objects_mb", TablesPart)
 	})
 }
 

@@ -154,6 +154,9 @@ func (t *Txn) InsertEntry(dir fid.FID, d record.Dirent, s *Slot) error {
 
 // PutEntry adds an entry at its cookie, stamped with the transaction.
 func (t *Txn) PutEntry(dir fid.FID, d *record.Dirent) {
+	if len(d.Name) > 0 {
+		t.Cookie = d.Cookie
+	}
 	d.Stamp = record.Stamp{Client: t.Client}
 	key := t.entryKey(dir, d.Cookie)
 	value := d.AppendTo(t.Env.Alloc(record.DirentFixed + len(d.Name))[:0])

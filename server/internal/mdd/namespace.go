@@ -123,6 +123,8 @@ type Txn struct {
 	// Died are the inodes that the transaction ends, Removed the entries that it takes away.
 	Died    []fid.FID
 	Removed []EntryID
+	// Cookie is that of the name which it has put last.
+	Cookie uint64
 	// Altered includes each regular file that it stamps, other than by its create or by a report with data.
 	Altered []fid.FID
 	// Rewritten are the files whose component on the MDT it overwrites as a whole, or that it truncates inside that component.
@@ -168,6 +170,7 @@ func (t *Txn) Begin(by Origin) {
 	t.Origin, t.Tx, t.trashed = by, t.NS.KV.Begin(t.Env), t.trashed[:0]
 	t.Died, t.Removed, t.Rewritten, t.layouts = t.Died[:0], t.Removed[:0], t.Rewritten[:0], t.layouts[:0]
 	t.Altered = t.Altered[:0]
+	t.Cookie = 0
 	t.Indexed.reset()
 	t.Retention.reset()
 	t.Charges.tx = t.Tx
