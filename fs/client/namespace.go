@@ -195,6 +195,9 @@ func (c *Client) CachedName(parent fid.FID, entry string) (f fid.FID, ok bool) {
 	return c.meta.LastSeen(metacache.Entry{Parent: parent, Name: entry})
 }
 
+// Contended reports whether another client has just changed a directory, so that lookups of new names in it ask the MDT.
+func (c *Client) Contended(dir fid.FID) bool { return c.meta.Contended(dir) }
+
 // Unlink removes a name, of a folder if rmdir.
 func (c *Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, entry string, rmdir bool) error {
 	if c.opts.readOnly(parent) {

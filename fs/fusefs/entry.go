@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
@@ -24,6 +25,9 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 	}
 	ctx := f.begin(cancel, h.Pid, opLookup)
 	defer f.requests.free(ctx)
+	if f.leavesToCreate(h, name) {
+		return fuse.ENOENT
+	}
 	var who mdc.Caller
 	f.caller(h, 0, &who)
 	var a attr.Attr
@@ -292,6 +296,9 @@ func (f *FS) create(cancel <-chan struct{}, in *fuse.CreateIn, name string, what
 	defer f.cache.Names.Leave(in.NodeId)
 	who.Paged = f.c.Cache != nil && f.cache.Pages.MayWritePaged(&in.InHeader)
 	file, err := f.c.Create(ctx, &who, f.node(in.NodeId), name, what, &a)
+	if in.Flags&syscall.O_EXCL != 0 && !what.Tmpfile {
+		err = f.exclusiveResult(ctx, &who, &in.InHeader, name, err)
+	}
 	if err != nil {
 		return f.pathCode("create", &in.InHeader, err)
 	}

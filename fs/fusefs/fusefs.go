@@ -65,6 +65,7 @@ type FS struct {
 	retries  retries
 	ahead    aheadOpens
 	next     nextLayouts
+	creators exclusiveCreators
 }
 
 func newFS(o Options, k *kernelcache.Conn) *FS {

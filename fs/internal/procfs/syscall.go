@@ -8,8 +8,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/strakefs/strake/internal/handover"
 	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // SystemCall is the call that a thread waits in (proc_pid_syscall(5)). It tells what a FUSE request is for, which the request does not.
@@ -21,7 +22,7 @@ type SystemCall struct {
 	// Running says that the thread has not gone to sleep, so its call cannot be read yet.
 	Running bool
 	// LastArgument is the sixth one.
-	LastArgument uint64
+	ThirdArgument, LastArgument uint64
 }
 
 // CallOf is the call of a thread. known is false for a thread that this process may not look at.
@@ -63,7 +64,11 @@ func parseSystemCall(text []byte) SystemCall {
 	text = text[:max(bytes.LastIndexByte(text, ' '), 0)]
 	stack, err := dropWord()
 	last, _ := dropWord()
-	return SystemCall{Number: number, Compat: err == nil && stack <= math.MaxUint32, LastArgument: last}
+	var third uint64
+	for range 3 {
+		third, _ = dropWord()
+	}
+	return SystemCall{Number: number, Compat: err == nil && stack <= math.MaxUint32, ThirdArgument: third, LastArgument: last}
 }
 
 // The numbers of lseek and _llseek for 32-bit programs, which are the same on x86 and arm.
@@ -102,12 +107,36 @@ func (c SystemCall) Chowns() bool {
 // remove a name return none. The kernel asks twice for each. Knowing this gives 1.33 times the creates of two clients in one directory
 // (docs/performance.md, "Scheduling"). For other calls, such as stat(2), only the thread's stack in the kernel tells.
 func (p *FS) OnlyChecks(thread uint32) bool {
-	call, known := p.CallOf(thread)
+	call, known := p.callOfSender(thread)
+	return call.namesOnly() || known && !call.Running && p.waitsInPermissionCheck(thread)
+}
+
+// CreatesExclusively reports whether a thread waits for the lookup of the very name that it is creating with O_EXCL. It needs CAP_SYS_ADMIN.
+func (p *FS) CreatesExclusively(thread uint32) bool {
+	const exclusive = unix.O_CREAT | unix.O_EXCL
+	call, _ := p.callOfSender(thread)
+	if call.Number != unix.SYS_OPENAT || call.Compat || call.ThirdArgument&(exclusive|unix.O_PATH) != exclusive {
+		return false
+	}
+	stack, err := p.Read(thread, "stack")
+	return err == nil && looksUpLastName(stack)
+}
+
+// looksUpLastName reports whether a kernel stack is that of the lookup in fuse_atomic_open. Some kernels also print frames that have
+// returned, so none may be of another lookup.
+func looksUpLastName(stack []byte) bool {
+	has := func(function string) bool { return bytes.Contains(stack, []byte(function)) }
+	return has(" fuse_atomic_open+") && !has("revalidate") && !has("lookup_slow") && !has("link_path_walk")
+}
+
+// callOfSender is CallOf for a thread that has just sent a request.
+func (p *FS) callOfSender(thread uint32) (call SystemCall, known bool) {
+	call, known = p.CallOf(thread)
 	for looks := 0; call.Running && looks < sleepLooks; looks++ { // Waking this process may have taken the processor from the thread.
 		_, _, _ = unix.Syscall(unix.SYS_SCHED_YIELD, 0, 0, 0)
 		call, known = p.CallOf(thread)
 	}
-	return call.namesOnly() || known && !call.Running && p.waitsInPermissionCheck(thread)
+	return call, known
 }
 
 // sleepLooks bounds how often a thread that has just sent a request is looked at until it sleeps.
