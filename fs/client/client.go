@@ -61,6 +61,8 @@ type Options struct {
 	MayAnnounce func() bool
 	// MayResume reports whether the MDT has wire.FeatureStepDown. nil: it has not.
 	MayResume func() bool
+	// MayHandOver is the same for wire.FeatureHandOver.
+	MayHandOver func() bool
 	// Trusted reports whether the MDT takes this client's ids and capabilities as they are. nil: it may not.
 	Trusted func() bool
 	// MaxReadAhead bounds the bytes that are read ahead of one open file, whatever the parameters say. nil leaves that to them.

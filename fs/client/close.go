@@ -60,6 +60,9 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 		if err := h.c.deferrer().Flush(ctx); err != nil { // These bytes may tell of files that were made before.
 			return err
 		}
+		if err := h.in.handOver(ctx); err != nil {
+			return err
+		}
 		if err := file.WriteBack(ctx); err != nil {
 			return h.in.ioError(err)
 		}

@@ -137,6 +137,10 @@ func (c *Client) relayout(ctx context.Context, ino uint64, why lockcache.Why) {
 	if file == nil { // An open is under way, and checks the layout of its reply: see pinLayout.
 		return
 	}
+	if why == lockcache.WhyEarly { // A hand-over: no call changes the file, and DOM covers its pages and what is dirty.
+		file.Doubt()
+		return
+	}
 	if why == lockcache.WhyUnused && !gone {
 		ctx, cancel := context.WithTimeout(ctx, unusedWait)
 		defer cancel()

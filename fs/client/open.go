@@ -200,7 +200,13 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		head.SetUser(o.uid)
 		head.Opened(ctx, e, o.job)
 	}
-	err := o.sizing.attach(ctx, in, e)
+	var err error
+	if h.write { // Its mappings would pass no beginChange.
+		err = in.awaitHandOver(ctx)
+	}
+	if err == nil {
+		err = o.sizing.attach(ctx, in, e)
+	}
 	if err == nil {
 		in.mu.Lock()
 		in.file.SetJob(o.job)

@@ -172,7 +172,11 @@ func (c *Client) retireNow(in *inode) bool {
 	in.mu.Lock()
 	in.closing.beginRound()
 	file, plain := in.file, !in.gone && in.knowsLocked()
+	handedOver, state := in.writer.handedOver, in.closing.handOver
 	in.mu.Unlock()
+	if handedOver && !file.Unwritten() {
+		return !c.retired(in, nil, false, &state.sizes)
+	}
 	if !plain || file.Dirty() != 0 || !file.Usage().Sure || file.IsShortenedTo(file.Size()) {
 		return false
 	}
@@ -334,7 +338,7 @@ func (c *Client) retired(in *inode, err error, knew bool, sized *lov.Sizes) (aga
 		in.passOnLocked(&r, in.times.onOSTs.mtime)
 	}
 	r.Handle = handle
-	r.Urgent = in.gone || in.unnamed || in.closing.next != metacache.UnknownUse
+	r.Urgent = in.gone || in.unnamed || in.closing.next != metacache.UnknownUse && !in.writer.handedOver
 	r.Notify = in
 	if in.file != nil {
 		r.Cargo = in.file.Cargo()
@@ -400,13 +404,16 @@ func (in *inode) Reported(error) {
 		}
 	}
 	taken := in.closing.next == metacache.RemovedNext && in.handles == 0
+	handedOver := in.writer.handedOver
 	in.mu.Unlock()
 	if !in.report.cached { // What is cached of its attributes is of before.
 		in.c.meta.Changed(in.fid)
 	}
 	in.report = sentReport{}
 	in.c.put(in)
-	if taken {
+	if taken && handedOver { // Only DOM is left, for which nobody waits.
+		in.mdt.Locks.Shed(ldlm.InodeRes(in.fid))
+	} else if taken {
 		in.mdt.Locks.GiveUp([]lockcache.Part{{Res: ldlm.InodeRes(in.fid)}})
 	}
 }

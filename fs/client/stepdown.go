@@ -60,7 +60,12 @@ func (in *inode) holdWriter() (idle bool) {
 // beginChange comes before a call that may change the file's size. Unless it fails, endChange must follow. It may wait for other clients, so the
 // caller has no lock pinned. e is a reply whose lock is unpinned for that, or nil.
 func (in *inode) beginChange(ctx context.Context, e *mdc.Entry) error {
-	if !in.holdWriter() {
+	idle := in.holdWriter()
+	if err := in.awaitHandOver(ctx); err != nil {
+		in.endChange()
+		return err
+	}
+	if !idle {
 		return nil
 	}
 	if e != nil {

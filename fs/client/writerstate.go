@@ -31,6 +31,8 @@ type writerRole struct {
 	state writerState
 	// sole says that the file has had no other writer since this mount opened it for writing, not even an idle one.
 	sole bool
+	// handedOver says that the mount has changed nothing since a hand-over has taken the size.
+	handedOver bool
 	// changes counts the calls under way that may change the file or make the mount a writer.
 	changes int32
 	// ticket proves the role to an MDT that was started again.
@@ -46,10 +48,12 @@ func (w *writerRole) counted() bool { return w.state == writerActive || w.state 
 func (w *writerRole) become(ticket uint64) {
 	w.state = writerActive
 	w.ticket = ticket
+	w.handedOver = false
 }
 
 // resumed notes the reply to a RESUME.
 func (w *writerRole) resumed() {
+	w.handedOver = false
 	if w.state == writerIdle {
 		w.state = writerActive
 	}

@@ -28,6 +28,12 @@ func (f *File) Cargo() mdc.Cargo {
 	return f.dom.Object
 }
 
+// AllOnMDT reports whether the DoM component is the file's only object.
+func (f *File) AllOnMDT() bool {
+	v := f.view.Load()
+	return v.prefixEnd > 0 && len(v.objects) == 1
+}
+
 // HeadBlocks is the space that the DoM component takes, in units of 512 bytes. Usage does not count it, because the MDT adds it to what is reported.
 func (f *File) HeadBlocks() uint64 {
 	if f.view.Load().prefixEnd == 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/lockcache"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -44,6 +45,8 @@ type Report struct {
 	// Cargo reaches the MDT with a queued report or before it; nil for none.
 	Cargo Cargo
 	write *Write
+	// handOver is nil but in HandOver. It has the locks that the request cancels.
+	handOver *lockcache.Early
 }
 
 // Reporter hears of a report's fate. Reported must not wait.
@@ -87,6 +90,7 @@ func (r *Report) put(p *wirepb.SizeReport) {
 	p.AtimeSec, p.AtimeNsec = r.Atime.Sec, r.Atime.Nsec
 	p.SetattrGen, p.Valid, p.Done, p.Handle = r.SetattrGen, uint32(r.Valid), r.Done, r.Handle
 	p.Downgrade = uint64(r.Downgrade)
+	p.StepDown = r.handOver != nil
 	if r.write != nil {
 		r.write.put(p)
 	}
@@ -125,6 +129,9 @@ func (m *MDC) send(ctx context.Context, reports []Report) error {
 		if r.Covered == nil && reports[i].write != nil {
 			r.Covered = func() bool { return covered(reports) }
 		}
+	}
+	if early := reports[0].handOver; early != nil {
+		q.Cancels = append(q.Cancels, early.Handles...)
 	}
 	r.Answered = m.reported
 	lone := reports[0].write

@@ -134,7 +134,8 @@ func (s *Session) startClient(config *wirepb.Config) {
 		MDC: s.mdt.mdc, Locks: s.mdt.locks, Owner: &s.mdt.owner, Data: s.osts.data,
 		Alive: s.mdt.alive, Leased: s.mdt.leased, MayAnnounce: func() bool { return s.mdt.has(wire.FeatureTruncateNotice) },
 		Trusted: s.mdt.trusts, MayResume: func() bool { return s.mdt.has(wire.FeatureStepDown) },
-		Budget: s.o.Budget, Cache: s.o.Cache, LargeTables: s.o.LargeTables, NamesMax: namesMax, MaxReadAhead: s.o.MaxReadAhead,
+		MayHandOver: func() bool { return s.mdt.has(wire.FeatureHandOver) },
+		Budget:      s.o.Budget, Cache: s.o.Cache, LargeTables: s.o.LargeTables, NamesMax: namesMax, MaxReadAhead: s.o.MaxReadAhead,
 		ReadOnly: s.o.ReadOnly, Atime: s.o.Atime, NoDirAtime: s.o.NoDirAtime, Sync: s.o.Sync, DirSync: s.o.Sync || s.o.DirSync,
 		InfoPage: s.info, Pools: s.pools.fetch, Log: s.o.Log, Stats: s.o.Stats, StatsPrefix: s.StatsPrefix(),
 	})

@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -39,6 +40,9 @@ func (q *request) close() error {
 func (q *request) reportSizes() error {
 	m := &q.req.reports
 	if err := q.decode(m); err != nil {
+		return err
+	}
+	if err := q.grants.cancels(m.Cancels); err != nil {
 		return err
 	}
 	return q.report(m.Reports)
@@ -111,6 +115,10 @@ func (q *request) commitReport(reports []*wirepb.SizeReport, l load) error {
 		f := &q.sizes.files[i]
 		if f.changed {
 			q.h.reports.Note(f.FID, n)
+		}
+		// After the bytes are published: the downgrade grants the locks of waiting readers.
+		if r.StepDown && q.h.opens.stepDownCreator(f.FID, q.xs) {
+			q.grants.setDataMode(f.FID, r.Downgrade, ldlm.PR)
 		}
 		if len(r.Data) > 0 {
 			q.h.ops.Sharing.Finished(q.op.By.Client, n)

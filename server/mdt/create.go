@@ -151,6 +151,7 @@ func (q *request) publishCreate(m *wirepb.CreateRequest, c *mdop.Create) (err er
 		if handle, err = q.h.openHandle(q.xs, &q.cred, n, m.Flags); err != nil {
 			return err
 		}
+		q.h.opens.markCreator(n.FID, q.xs)
 		q.grants.grantData(n, m.Want, m.Flags)
 	}
 	r := q.entryReply(n)

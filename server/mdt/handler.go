@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
@@ -35,7 +37,6 @@ import (
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
-	"golang.org/x/sync/semaphore"
 )
 
 // rootFID names the root folder.
@@ -356,7 +357,7 @@ func (h *Handler) registerStats() {
 func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.RootSeq, r.RootOid = uint64(rootFID.Seq), rootFID.OID
 	r.Features |= uint64(wire.FeatureSharing | wire.FeatureMirror | wire.FeatureWriteBack | wire.FeatureTruncateNotice | wire.FeatureErasure)
-	r.Features |= uint64(wire.FeatureStepDown | wire.FeatureLocalOpens)
+	r.Features |= uint64(wire.FeatureStepDown | wire.FeatureLocalOpens | wire.FeatureHandOver)
 	if xs, ok := x.State.(*export); ok && !xs.knowsStepDown() {
 		h.activateAll(xs)
 	}

@@ -39,7 +39,11 @@ func prepareLocalOpen(q *request, room uint32) {
 		return
 	}
 	hasLock := len(q.grants.granted) > 0 && ldlm.Bits(q.grants.msg.grant.Bits) == grantable
-	if !hasLock || !n.IsFile() || !n.SizeValid || n.Data().Size > int(room) || !n.AllOnMDT(&q.sizes.layout) {
+	if !hasLock || !n.IsFile() || n.Data().Size > int(room) || !n.AllOnMDT(&q.sizes.layout) {
+		return
+	}
+	// With UPDATE granted, all other writers are idle.
+	if !n.SizeValid && (q.h.opens.isWriter(n.FID, q.xs) || !q.h.recordHasData(n)) {
 		return
 	}
 	reader := q.cred
@@ -55,6 +59,7 @@ func prepareLocalOpen(q *request, room uint32) {
 	}
 	q.grants.grantData(n, &wirepb.LockWant{TryBits: uint32(ldlm.DOM)}, posix.ORdonly)
 	if q.grants.dataGranted {
+		n.SizeValid = true              // In the reply alone: it holds under the two locks.
 		_ = q.sendData(n, 0, int(room)) // Without bytes the client reads them later, and gets the error then.
 	}
 }

@@ -89,6 +89,9 @@ type reportedFile struct {
 // last close, so that a close takes no lock from those who cache attributes. A recount takes it from a writer, who asks
 // the OSTs from then on.
 func (s *sizeReports) reportBits(f fid.FID, r *wirepb.SizeReport) (ldlm.Bits, error) {
+	if r.Done && s.onlyConfirms(f, r) {
+		return ldlm.Open, nil
+	}
 	if r.Done || isRecount(r) {
 		return mdop.WriterBits, nil
 	}
@@ -135,7 +138,7 @@ func (s *sizeReports) lock(ctx context.Context, reports []*wirepb.SizeReport, l 
 				return status.Errorf(status.Protocol, "mdt: two reports of %v in one request", f)
 			}
 			switch {
-			case l.pure:
+			case l.pure, r.Done && l.files == 0 && bits == ldlm.Open && s.h.opens.isOnlyIdleWriter(f, s.xs):
 				s.op.Locks.Child(f, ldlm.EX, ldlm.Open, false)
 				s.op.Locks.Beside(f, ldlm.CR, ldlm.Update)
 			case r.Done || len(r.Data) > 0:
@@ -244,7 +247,8 @@ func (s *sizeReports) applyOne(ctx context.Context, file *reportedFile, r *wirep
 	}
 	changed := len(r.Data) > 0
 	// Without UPDATE the report changed nothing when it was looked at, and others may have changed the record since.
-	if s.op.Locks.Held(f)&ldlm.Update != 0 {
+	// A last report has it in mode CR at least.
+	if r.Done || s.op.Locks.Held(f)&ldlm.Update != 0 {
 		changed = s.op.Txn.ApplyReport(n, sizeReport(r, s.op.By.Now), st) || changed
 		if st.Writer && attr.Valid(r.Valid).Has(attr.ValidSize) {
 			s.h.opens.sized(f, r.BlocksAt)

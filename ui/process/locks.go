@@ -32,7 +32,7 @@ func resourceOf(c *server.Contended) dash.LockResource {
 	}
 	switch c.Res.Type {
 	case ldlm.TypeInodeBits:
-		r.Type, r.FID, r.Name = "ibits", c.Res.FID(), c.Res.Hash != 0
+		r.Type, r.FID, r.Name = "ibits", c.Res.FID(), c.Res.Hash != 0 && !c.Res.IsDirLease()
 	case ldlm.TypeFlock:
 		r.Type, r.FID = "flock", c.Res.FID()
 	case ldlm.TypeExtent:
