@@ -36,7 +36,7 @@ type Options struct {
 	NoDirAtime bool
 	// WriteBack defers changes in directories that this mount has made.
 	WriteBack bool
-	// UntilClose limits WriteBack to files that are open.
+	// UntilClose defers the changes of new files there until their close. WriteBack goes further, and overrides it.
 	UntilClose bool
 	// MaxEagerOSTs is the first value of the parameter max_eager_osts; nil is the default.
 	MaxEagerOSTs *int

@@ -44,7 +44,7 @@ type Options struct {
 	LargeTables             bool
 	// WriteBack defers changes in directories that this session has made.
 	WriteBack bool
-	// UntilClose limits WriteBack to files that are open.
+	// UntilClose defers the changes of new files there until their close. WriteBack goes further, and overrides it.
 	UntilClose bool
 	// MaxEagerOSTs is the first value of max_eager_osts; nil is the default.
 	MaxEagerOSTs *int
@@ -171,10 +171,13 @@ func (s *Session) apply(c *wirepb.Config) {
 	s.osts.apply(c)
 }
 
-// newWriteBack returns nil unless the session has the option WriteBack and can use it.
+// newWriteBack returns nil unless the session has the option WriteBack or UntilClose, and can use it.
 func (s *Session) newWriteBack() *writeback.Cache {
 	switch {
-	case !s.o.WriteBack || s.o.ReadOnly:
+	case s.o.ReadOnly, !s.o.WriteBack && !s.o.UntilClose:
+		return nil
+	// An MDS of 0.3.0 would evict a mount that has delegations and is handed back to that release.
+	case !s.o.WriteBack && (s.o.Sync || s.o.DirSync || !s.mdt.has(wire.FeatureHandOver)):
 		return nil
 	case s.o.Sync || s.o.DirSync:
 		s.o.Log.Warn("the option writeback has no effect together with sync or dirsync")
@@ -184,7 +187,7 @@ func (s *Session) newWriteBack() *writeback.Cache {
 		return nil
 	}
 	return writeback.New(writeback.Options{
-		Client: s.client, Import: s.mdt.imp, Locks: s.mdt.locks, Trusted: s.mdt.trusts, Timeout: s.o.RetryLimit, UntilClose: s.o.UntilClose,
+		Client: s.client, Import: s.mdt.imp, Locks: s.mdt.locks, Trusted: s.mdt.trusts, Timeout: s.o.RetryLimit, UntilClose: !s.o.WriteBack,
 		SeqTicket: s.mdt.mdc.SeqTicket, Log: s.o.Log, Stats: s.o.Stats, StatsPrefix: s.StatsPrefix(),
 	})
 }

@@ -71,7 +71,7 @@ func (c *Cache) create(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 		if a.FID, err = c.rights.newFID(); err != nil {
 			return err
 		}
-		n := &inode{template: dir.template, data: []byte(what.Symlink)}
+		n := &inode{template: dir.template, data: []byte(what.Symlink), lookedUp: c.o.UntilClose}
 		ch := change{kind: wire.ChangeCreate, by: originOf(who), job: who.Job, n: n, dir: dir, name: name, mode: what.Mode, value: n.data}
 		if a.IsFile() {
 			n.layout, ch.layout = t.Layout, t.Layout
@@ -113,7 +113,7 @@ func (c *Cache) makeTop(ctx context.Context, who *mdc.Caller, parent fid.FID, na
 	ino := what.FID.Ino()
 	c.o.Client.Outdate(what.FID)
 	if err == nil && r.making[ino] && a.NoXattr && a.Flags&^attr.FlagProjInh == 0 {
-		n := &inode{attr: *a, at: entry{parent.Ino(), name}, template: what.Inherited, changed: c.log.acked}
+		n := &inode{attr: *a, at: entry{parent.Ino(), name}, template: what.Inherited, changed: c.log.acked, lookedUp: c.o.UntilClose}
 		c.tree.inodes[ino], c.tree.names[n.at] = n, n
 		c.o.Client.MadeHeld(what.FID, parent)
 		if dir := c.tree.inodes[n.at.dir]; dir != nil {

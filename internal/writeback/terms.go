@@ -102,6 +102,7 @@ func (c *Cache) askLocked(ctx context.Context, q *rpc.Request) (granted bool, er
 		return err == nil, err
 	case kind == status.Stale:
 		r.spare = 0
+	case c.o.UntilClose: // Nobody has asked for it, and refusals are normal.
 	case r.reason != err.Error() && time.Since(r.warned) > warnEvery:
 		r.reason, r.warned = err.Error(), time.Now()
 		c.o.Log.Warn("write-back is refused, so these changes are sent one by one", "reason", err)

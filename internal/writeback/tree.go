@@ -53,7 +53,7 @@ type inode struct {
 	lost  error
 	state state
 	// toldName and toldAttr say what the kernel may have cached. A name is told only once it was looked up: most new ones are never used again,
-	// and to take one back costs more than the create.
+	// and to take one back costs more than a deferred create. Under Options.UntilClose the create counts as a lookup.
 	toldName, toldAttr, lookedUp bool
 }
 

@@ -75,7 +75,7 @@ type MountOptions struct {
 	Sync, DirSync         bool
 	// WriteBack defers changes in directories that the mount has made.
 	WriteBack bool
-	// UntilClose limits WriteBack to files that are open.
+	// UntilClose defers the changes of new files there until their close. WriteBack goes further, and overrides it.
 	UntilClose bool
 	// NoSELinux refuses SELinux labels.
 	NoSELinux bool
@@ -90,7 +90,7 @@ type MountOptions struct {
 // DefaultMountOptions returns the options of a mount for which nothing is said: those of mount.lustre, with
 // flock.
 func DefaultMountOptions() MountOptions {
-	return MountOptions{UserXattr: true, ACL: true, AllowOther: true}
+	return MountOptions{UserXattr: true, ACL: true, AllowOther: true, UntilClose: true}
 }
 
 // ParseMountOptions reads OPT[,OPT]... on top of the defaults. As in mount(8), a later option wins over an earlier
@@ -169,7 +169,7 @@ func (o *MountOptions) applyFlag(name string) bool {
 		o.Sync = name == "sync"
 	case "writeback", "nowriteback":
 		o.WriteBack = name == "writeback"
-		o.UntilClose = false
+		o.UntilClose = o.WriteBack
 	case "noselinux":
 		o.NoSELinux = true
 	case "dirsync":
@@ -224,7 +224,7 @@ func (o *MountOptions) applyValue(name, value string) error {
 		if value != "close" {
 			return invalidf("mount option writeback=%q is unknown: use writeback, writeback=close or nowriteback", value)
 		}
-		o.WriteBack = true
+		o.WriteBack = false
 		o.UntilClose = true
 	case "io_timeout":
 		o.IOTimeout, err = parseDuration("mount option "+name, value)
@@ -288,8 +288,8 @@ func (o MountOptions) String() string {
 	flag(o.Sync, "sync")
 	flag(o.DirSync, "dirsync")
 	flag(o.NoSELinux, "noselinux")
-	flag(o.WriteBack && !o.UntilClose, "writeback")
-	flag(o.WriteBack && o.UntilClose, "writeback=close")
+	flag(o.WriteBack, "writeback")
+	flag(!o.WriteBack && !o.UntilClose, "nowriteback")
 	flag(o.Fileset != "", "fileset="+o.Fileset)
 	flag(o.UID.Set, fmt.Sprintf("uid=%d", o.UID.ID))
 	flag(o.GID.Set, fmt.Sprintf("gid=%d", o.GID.ID))

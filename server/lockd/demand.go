@@ -18,7 +18,7 @@ const (
 
 // Demand sends a callback that the client has to obey as it does the recall of a lock, and evicts the client by the same rules. The callback is
 // repeated after a reply of kind Again and after a reconnect. Time does not count against the client while excused reports true.
-// Demand reports false if the client is gone. Errors are ctx's, and Stopping.
+// Demand reports false if the client is gone. Errors are ctx's, Stopping, and NotSystem if the client does not know the callback.
 func (s *Server) Demand(ctx context.Context, cl *Client, r *rpc.Request, excused func() bool) (obeyed bool, err error) {
 	for began := time.Now(); ; {
 		called := time.Now()
@@ -30,6 +30,8 @@ func (s *Server) Demand(ctx context.Context, cl *Client, r *rpc.Request, excused
 		switch kind := status.Of(err); {
 		case err == nil:
 			return true, nil
+		case kind == status.NotSystem:
+			return false, err
 		case s.ctx.Err() != nil:
 			return false, status.Stopping
 		case cl.gone.Load():

@@ -9,10 +9,14 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
@@ -20,8 +24,6 @@ import (
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/quota"
-	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
 )
 
 // This file keeps other clients from seeing an inode of which its holder may have deferred changes (docs/design.md, "Metadata write-back").
@@ -216,7 +218,9 @@ func (d *delegations) recall(ctx context.Context, k *inodeHolder, q *wirepb.Reca
 	d.recalls.Inc()
 	var r wirepb.RecallReply
 	obeyed, err := d.h.ldlm.Demand(ctx, k.xs.locks, &rpc.Request{Op: wire.OpRecall, Body: q, Reply: &r}, d.stalled())
-	if !obeyed {
+	if status.Of(err) == status.NotSystem { // The mount has passed to a process without write-back, which holds nothing.
+		d.dropSeqs(k, fid.SeqLast+1)
+	} else if !obeyed {
 		return err
 	}
 	k.mu.Lock()

@@ -104,7 +104,7 @@ func kernelReadAhead(device uint64) int64 {
 func (e *explanation) sentences() []string {
 	switch {
 	case e.Deferred:
-		return []string{"This mount has made it with -o writeback, and no other client has looked at it since. All calls are served from memory."}
+		return []string{"This mount has made it, and no other client has looked at it since. All calls are served from memory."}
 	case e.Directory:
 		return e.ofDirectory()
 	}

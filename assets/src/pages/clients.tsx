@@ -74,7 +74,7 @@ export function ClientsPage() {
       </Verdict>
       <Table id="clients" title="Activity" note="those in trouble first, then the busiest" json={json} rows={clients} columns={work} />
       {chosen && <Details of={chosen}><Imports node={chosen} /></Details>}
-      {deferring.length > 0 && <Table id="writeback" title="Metadata write-back" note="mounts with -o writeback; a killed client loses what is deferred" json={json} rows={deferring} columns={deferred} />}
+      {deferring.length > 0 && <Table id="writeback" title="Metadata write-back" note="a killed client loses what is deferred: by default only new files that are still open" json={json} rows={deferring} columns={deferred} />}
       <Table id="caches" title="Caches and versions" json={json} rows={clients} columns={caches} />
     </>
   )

@@ -58,7 +58,7 @@ func (c *cluster) connect(m *mount) {
 	var err error
 	m.session, err = session.Connect(background, session.Options{
 		Network: m.endpoint, MGS: c.mgsAddresses(), FSName: fsName, Name: "/" + m.name, PID: c.processes,
-		WriteBack: m.writeBack || m.untilClose, UntilClose: m.untilClose,
+		WriteBack: m.writeBack, UntilClose: m.untilClose,
 		Timeout: patience, Cache: osc.NewCache(clientCacheBytes), Log: c.logger(m.name, m.logLevel), Stats: stats.NewRegistry(),
 	})
 	c.succeed("mounting "+m.name, err)

@@ -196,7 +196,7 @@ func (r *run) drawShape() shape {
 		Trash: r.chance(60), WriteBack: r.chance(60), CodeSoon: r.chance(40), AmbushPercent: oneOf(r, 0, 4, 10),
 		Latency:     oneOf(r, 50*time.Microsecond, 500*time.Microsecond),
 		DiskLatency: oneOf(r, 100*time.Microsecond, 5*time.Millisecond),
-		UntilClose:  r.seed%3 == 0,
+		UntilClose:  r.seed%3 != 1,
 	}
 }
 
