@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/puzpuzpuz/xsync/v4"
+
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
@@ -145,7 +146,7 @@ type atimeReport struct {
 // Reported implements mdc.Reporter. The MDT calls back no lock of the mount that reports, so the cached attributes are brought up to date here.
 func (r *atimeReport) Reported(err error) {
 	c, ino := r.c, r.fid.Ino()
-	c.meta.MarkChanged(r.fid) // A reply that is under way may have the old time.
+	c.meta.MarkAttrChanged(r.fid) // A reply that is under way may have the old time.
 	if err == nil {
 		c.meta.SetAtime(r.fid, r.atime)
 	}

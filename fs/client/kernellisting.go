@@ -62,6 +62,7 @@ func (k *kernelListing) end(d *Dir) error {
 	if k.isCaching() && d.at == 0 {
 		return status.NotExist // Only a removed directory lacks its dots. The kernel would cache an empty listing without a page to drop.
 	}
+	d.c.meta.Tables.NoteListed(d.f)
 	listings := &d.c.meta.KernelListings
 	if k.begun != nil && k.cold*coldShare <= k.entries {
 		listings.Keep(d.f, k.begun)

@@ -248,12 +248,12 @@ func (c *Cache) LosesNames(dir fid.FID) bool { return c.sharing.losingNames.has(
 // MarkChanged keeps the replies that are under way about an inode out of the cache. Call it when this client's change has
 // its reply, and before the kernel learns of it.
 func (c *Cache) MarkChanged(f fid.FID) {
-	c.markEntriesChanged(f)
+	c.MarkAttrChanged(f)
 	c.Tables.drop(f)
 }
 
-// markEntriesChanged is MarkChanged for a directory whose table follows the change.
-func (c *Cache) markEntriesChanged(f fid.FID) {
+// MarkAttrChanged is MarkChanged that leaves a directory its table.
+func (c *Cache) MarkAttrChanged(f fid.FID) {
 	c.changes.mark(f.Ino())
 	c.KernelListings.outdate(f)
 }

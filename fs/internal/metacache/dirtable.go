@@ -55,7 +55,7 @@ type dirTable struct {
 	removals int
 	// transno is that of the newest change.
 	transno wire.Transno
-	// listed says that somebody has listed the directory.
+	// listed says that somebody has listed all of the directory since its last change.
 	listed bool
 	// bytes is its memory, and counted what DirTables.bytes has of that.
 	bytes, counted int64

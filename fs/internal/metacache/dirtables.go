@@ -140,6 +140,7 @@ func (p *DirTables) enter(before *dirTable, dir fid.FID, transno wire.Transno, c
 		return
 	}
 	t.transno = transno
+	t.listed = false
 	for _, e := range changes {
 		t.change(e)
 	}
@@ -157,7 +158,6 @@ func (p *DirTables) keep(r *Request, dir fid.FID, reply *mdc.Page, entries []Tab
 	if t == nil {
 		return
 	}
-	t.listed = true
 	// After the table is there: a change is either seen here, or finds the table.
 	if !p.changes.since(dir.Ino(), r.at) && reply.Cookie <= t.end && t.bytes < p.limit.Load()/2 {
 		t.extend(entries, reply.EOF)
@@ -205,7 +205,6 @@ func (p *DirTables) page(t *dirTable, cookie uint64) (entries []TableEntry, eof 
 		return nil, false
 	}
 	defer p.usedLocked(t)
-	t.listed = true
 	rest := t.after(cookie)
 	entries = slices.Clone(rest[:min(len(rest), tablePageEntries)])
 	return entries, len(entries) == len(rest) && t.end == wholeDirectory
@@ -216,7 +215,16 @@ func (p *DirTables) WasListed(dir fid.FID) bool {
 	t := p.usable(dir)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return t != nil && t.listed && len(t.changes) == 0
+	return t != nil && t.listed
+}
+
+// NoteListed notes that a listing has reached a directory's end.
+func (p *DirTables) NoteListed(dir fid.FID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if t := p.find(dir); t != nil {
+		t.listed = true
+	}
 }
 
 // holdsNames reports whether a lock covered the names in a directory when r was sent.

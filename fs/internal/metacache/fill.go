@@ -181,7 +181,7 @@ func (c *Cache) BeginEntries(dir fid.FID) Request {
 // EntriesChanged caches a directory's attributes from the reply to such a request. Parallel changes get their replies in
 // any order, so the highest transno counts. Without changes, the directory's table is dropped.
 func (c *Cache) EntriesChanged(r *Request, dir fid.FID, a *attr.Attr, transno wire.Transno, changes ...TableEntry) {
-	c.markEntriesChanged(dir)
+	c.MarkAttrChanged(dir)
 	c.Tables.enter(r.table, dir, transno, changes)
 	n := r.inode
 	if n == nil {
@@ -205,7 +205,7 @@ func (c *Cache) EntriesChanged(r *Request, dir fid.FID, a *attr.Attr, transno wi
 
 // DeferredEntryChanged is EntriesChanged for a change of write-back that the MDT has acknowledged.
 func (c *Cache) DeferredEntryChanged(dir fid.FID, transno wire.Transno, change TableEntry) {
-	c.markEntriesChanged(dir)
+	c.MarkAttrChanged(dir)
 	c.Tables.enter(c.Tables.find(dir), dir, transno, []TableEntry{change})
 	c.Invalidate(dir)
 	c.Names.Forget(dir.Ino())
