@@ -339,6 +339,7 @@ func (c *Client) retired(in *inode, err error, knew bool, sized *lov.Sizes) (aga
 	}
 	r.Handle = handle
 	r.Urgent = in.gone || in.unnamed || in.closing.next != metacache.UnknownUse && !in.writer.handedOver
+	r.Unhurried = in.writer.handedOver && in.closing.next == metacache.RemovedNext
 	r.Notify = in
 	if in.file != nil {
 		r.Cargo = in.file.Cargo()

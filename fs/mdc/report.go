@@ -40,6 +40,8 @@ type Report struct {
 	Downgrade ldlm.Handle
 	// Urgent sends the report at once, with those queued before it: a file without a name ends with its last close.
 	Urgent bool
+	// Unhurried lets it wait for unhurriedTime, unless other reports leave before.
+	Unhurried bool
 	// Notify is told when a queued report was answered, nil for nobody.
 	Notify Reporter
 	// Cargo reaches the MDT with a queued report or before it; nil for none.
@@ -159,6 +161,8 @@ const (
 	gatherTime = 10 * time.Millisecond
 	// busyGatherTime follows a request of many reports. Each one holds up a task that works alone.
 	busyGatherTime = 30 * time.Millisecond
+	// unhurriedTime leaves the reader of a file that was handed over time to remove it, and to give its locks back.
+	unhurriedTime = 100 * time.Millisecond
 	// batchCrowded is batchMax while several tasks open files. Their requests wait behind a batch at the MDS, and the client has other work for
 	// as long as a small one takes.
 	batchCrowded = 32
@@ -280,7 +284,7 @@ func (q *closer) run(m *MDC) {
 		case <-q.ctx.Done():
 			return
 		}
-		for {
+		for began := time.Now(); ; {
 			q.mu.Lock()
 			n, urgent := len(q.queue), q.urgent
 			q.mu.Unlock()
@@ -298,6 +302,10 @@ func (q *closer) run(m *MDC) {
 					return
 				}
 			}
+			if time.Since(began) < unhurriedTime && q.mayWait() {
+				continue
+			}
+			began = time.Now()
 			batch = q.take(batch[:0])
 			before := m.opens.sending(batch)
 			for rest := batch; len(rest) > 0; {
@@ -313,6 +321,13 @@ func (q *closer) run(m *MDC) {
 			clear(batch)
 		}
 	}
+}
+
+// mayWait reports whether the queue has room, and only reports that are Unhurried.
+func (q *closer) mayWait() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return !q.urgent && len(q.queue) < q.full() && !slices.ContainsFunc(q.queue, func(r Report) bool { return !r.Unhurried })
 }
 
 // deliver sends reports until their fate is known, and tells who wants to hear of it. A target that is away is waited
