@@ -30,16 +30,24 @@ func (c *Client) openFileLocally(ctx context.Context, by *metacache.Opener, f fi
 	}
 	_, hasBytes := c.heads.Cached(f)
 	opened := c.meta.Opens.OpenFileLocally(ctx, by, f, e, func(encoded []byte, hasPages bool) bool {
-		if !hasBytes && (!hasPages || c.mdts.Of(f).MDC.LocalOpenMissedWithin(pagesInDoubt)) {
+		if !hasBytes && (!hasPages || c.doubtsPages(f)) {
 			return false
 		}
-		l, err := c.decode(encoded)
-		return err == nil && !l.HasObjects()
+		return c.isObjectless(encoded)
 	})
 	if opened && hasBytes {
 		c.lookupData.needed()
 	}
 	return opened
+}
+
+func (c *Client) doubtsPages(f fid.FID) bool {
+	return c.mdts.Of(f).MDC.LocalOpenMissedWithin(pagesInDoubt)
+}
+
+func (c *Client) isObjectless(encodedLayout []byte) bool {
+	l, err := c.decode(encodedLayout)
+	return err == nil && !l.HasObjects()
 }
 
 // barLocalOpens is mdc.MDC.BeginChange for an inode, or with a name for an entry of a directory.

@@ -38,9 +38,16 @@ func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening
 		defer head.Close() // The file has it in use by then.
 		local := c.openFileLocally(ctx, by, f, e, head)
 		if !local {
-			o.shared = c.useCachedOpen(ctx, who, by, f, e, head)
+			c.openAhead.fetchIfDue(ctx, who, by, f)
+			local = c.openFileLocally(ctx, by, f, e, head)
+		}
+		if !local && c.leased() {
+			o.shared = c.meta.Opens.Use(ctx, by, f, e, head)
 		}
 		if local || o.shared != nil {
+			if c.meta.Opens.SwapAhead(f, false) {
+				c.openAhead.used(f)
+			}
 			head.SetUser(who.UID)
 			head.Reopened(who.Job)
 			return c.opened(ctx, e, in, &o, a)
@@ -85,19 +92,6 @@ func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening
 		}
 	}
 	return c.opened(ctx, e, in, &o, a)
-}
-
-// useCachedOpen reads ahead across files if that is due, and then is metacache.Opens.Use.
-func (c *Client) useCachedOpen(ctx context.Context, who *mdc.Caller, by *metacache.Opener, f fid.FID, e *mdc.Entry, head metacache.DoM) *metacache.Open {
-	c.openAhead.fetchIfDue(ctx, who, by, f)
-	if !c.leased() {
-		return nil
-	}
-	shared, ahead := c.meta.Opens.Use(ctx, by, f, e, head)
-	if ahead {
-		c.openAhead.used(f)
-	}
-	return shared
 }
 
 // opening is what an open was asked with, and in which eviction epoch.

@@ -15,8 +15,8 @@ import (
 	"github.com/strakefs/strake/internal/handover"
 )
 
-// This file reads ahead across files. When a task that opens files in order meets one that is not cached, one request fetches handles, locks and
-// first bytes of that file and of the next ones. The task's opens then find cached opens.
+// This file reads ahead across files. When a task that opens files in order meets one that is not cached, one request fetches the locks and
+// first bytes of that file and of the next ones. Those that cannot be opened locally, such as files with objects, get a cached open too.
 
 const (
 	// aheadWindowMin is how many files are opened ahead at first. The window doubles with each request.
@@ -172,16 +172,16 @@ func (a *openAhead) fetchBatch(ctx context.Context, who *mdc.Caller, by *metacac
 // missing tells what a file lacks for being opened and read without a request to the MDT. ok is false if that is nothing,
 // or if the file cannot have a cached open.
 func (a *openAhead) missing(f fid.FID, by *metacache.Opener) (file mdc.AheadFile, ok bool) {
-	state, ok := a.c.meta.Opens.Describe(f, by)
+	state, ok := a.c.meta.Opens.Describe(f, by, a.c.isObjectless)
 	if !ok || a.c.meta.Contended(f) {
 		return file, false
 	}
 	locked, loaded := a.c.heads.Cached(f)
-	file = mdc.AheadFile{FID: f, Open: !state.Open}
+	file = mdc.AheadFile{FID: f, Open: !state.Open && !(state.Local && state.DoMEnd > 0 && state.Size <= aheadFileBytes)}
 	if state.DoMEnd > 0 && !locked {
 		file.Want = ldlm.DOM
 	}
-	if !loaded && !(locked && state.HasPages) {
+	if !loaded && !(locked && state.HasPages && !a.c.doubtsPages(f)) {
 		file.Room = int(min(state.DoMEnd, aheadFileBytes, state.Size))
 	}
 	return file, file.Open || file.Want != 0 || file.Room > 0
@@ -204,7 +204,7 @@ func (a *openAhead) fetch(who *mdc.Caller, by *metacache.Opener, files []mdc.Ahe
 		if e.HasData {
 			c.heads.OpenedAhead(e, limit)
 		}
-		c.meta.Opens.MarkAhead(files[i].FID)
+		c.meta.Opens.SwapAhead(files[i].FID, true)
 		if file := a.medium.describe(e); file != nil {
 			medium = append(medium, file)
 		}

@@ -32,13 +32,8 @@ func (t *Opens) OpenFileLocally(ctx context.Context, by *Opener, f fid.FID, e *m
 // openLocally calls suitsLocked under the mutex of an inode whose attributes are cached.
 func (t *Opens) openLocally(ctx context.Context, by *Opener, f fid.FID, e *mdc.Entry, suitsLocked func(*inode) bool) bool {
 	mdt := t.mdts.Of(f).MDC
-	allowed := mdt.LocalOpens()
 	n := t.inodes.find(f)
-	// The MDT has to know the open files of a snapshot before it destroys that.
-	if n == nil || f.IsAlias() || (allowed != wire.LocalOpensTrusted && allowed != wire.LocalOpensSquashed) {
-		return false
-	}
-	if mdt.AwaitRoom(ctx) != nil { // Its close may report an access time.
+	if n == nil || mdt.AwaitRoom(ctx) != nil { // Its close may report an access time.
 		return false
 	}
 	pin, ok := t.mdts.Pin(f, ldlm.Perm)
@@ -49,10 +44,7 @@ func (t *Opens) openLocally(ctx context.Context, by *Opener, f fid.FID, e *mdc.E
 	n.mu.Lock() // Until the open is entered, so that a Revoke either forbids it or is followed by its registration.
 	defer n.mu.Unlock()
 	entry, named := n.entryLocked()
-	if !named || !n.hasLocked(attrBits) || !suitsLocked(n) {
-		return false
-	}
-	if !posix.CertainToOpen(&by.Cred, &n.attr, allowed == wire.LocalOpensTrusted, by.Flags) {
+	if !named || !n.hasLocked(attrBits) || !t.permitsLocked(by, n) || !suitsLocked(n) {
 		return false
 	}
 	handle := mdt.OpenLocally(mdc.LocalOpen{FID: f, Entry: entry, Cred: &by.Cred, Flags: by.Flags})
@@ -62,6 +54,16 @@ func (t *Opens) openLocally(ctx context.Context, by *Opener, f fid.FID, e *mdc.E
 	t.local.Inc()
 	*e = mdc.Entry{Attr: n.attr, Layout: append(e.Layout[:0], n.layout...), Handle: handle, Bytes: e.Bytes[:0]}
 	return true
+}
+
+// permitsLocked reports whether this client may permit an open by itself. Precondition: n's attributes are cached.
+func (t *Opens) permitsLocked(by *Opener, n *inode) bool {
+	allowed := t.mdts.Of(n.fid).MDC.LocalOpens()
+	// The MDT has to know the open files of a snapshot before it destroys that.
+	if n.fid.IsAlias() || (allowed != wire.LocalOpensTrusted && allowed != wire.LocalOpensSquashed) {
+		return false
+	}
+	return posix.CertainToOpen(&by.Cred, &n.attr, allowed == wire.LocalOpensTrusted, by.Flags)
 }
 
 // entryLocked returns a name that a lock keeps for the inode. The root directory needs none.

@@ -60,8 +60,6 @@ type Open struct {
 	// by is nil once this client has changed the inode, and perhaps its permissions. guarded by inode.mu
 	by    *Opener
 	users int32 // guarded by inode.mu
-	// ahead says that the file was opened ahead, and not by an application since. guarded by inode.mu
-	ahead bool
 }
 
 // permits is the capabilities that came with an open. After the time until, a new open fetches new ones.
@@ -154,38 +152,35 @@ type DoM interface {
 	Covered() bool
 }
 
-// Use counts one more user of a file's cached open, and fills e as the MDT would. ahead says that this is the first use of
-// a file that was opened ahead. Use returns nil if the MDT has to be asked. So it does if the lock of the DoM component is
-// missing, since an open request is the cheapest way to get that.
-func (t *Opens) Use(ctx context.Context, by *Opener, f fid.FID, e *mdc.Entry, dom DoM) (o *Open, ahead bool) {
+// Use counts one more user of a file's cached open, and fills e as the MDT would. It returns nil if the MDT has to be asked.
+// So it does if the lock of the DoM component is missing, since an open request is the cheapest way to get that.
+func (t *Opens) Use(ctx context.Context, by *Opener, f fid.FID, e *mdc.Entry, dom DoM) *Open {
 	mdt := t.mdts.Of(f)
 	n := t.inodes.find(f)
 	if n == nil || mdt.MDC.AwaitRoom(ctx) != nil {
-		return nil, false
+		return nil
 	}
 	pin, ok := t.mdts.Pin(f, ldlm.Perm)
 	if !ok {
-		return nil, false
+		return nil
 	}
 	defer pin.Unpin()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	o = n.open
+	o := n.open
 	if !o.servesLocked(by) || o.evictionEpoch != mdt.Epoch() || !n.describesFileLocked() {
-		return nil, false
+		return nil
 	}
 	if layout.OnMDTOf(n.layout) > 0 && !dom.Covered() {
-		return nil, false
+		return nil
 	}
-	ahead = o.ahead
-	o.ahead = false
 	o.users++
 	t.hits.Inc()
 	*e = mdc.Entry{Attr: n.attr, Layout: append(e.Layout[:0], n.layout...), Handle: o.handle, Squashed: o.squashed, Bytes: e.Bytes[:0]}
 	if o.permits != nil {
 		e.Capabilities = slices.Clone(o.permits.capabilities)
 	}
-	return o, ahead
+	return o
 }
 
 // describesFileLocked reports whether n is a regular file of which all is cached that the reply to an open has.
@@ -219,29 +214,32 @@ func (t *Opens) Add(by *Opener, r *Request, e *mdc.Entry, users int32) *Open {
 	return n.open
 }
 
-// MarkAhead notes that a file was opened ahead.
-func (t *Opens) MarkAhead(f fid.FID) {
+// SwapAhead says whether a file was fetched ahead and has yet to be opened, and returns what was said before.
+func (t *Opens) SwapAhead(f fid.FID, ahead bool) (was bool) {
 	n := t.inodes.find(f)
 	if n == nil {
-		return
+		return false
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.open != nil {
-		n.open.ahead = true
-	}
+	was = n.ahead
+	n.ahead = ahead
+	return was
 }
 
 // FileState is what decides whether a cached file is worth opening ahead.
 type FileState struct {
 	// Open says that a cached open serves the opener, and HasPages is Cache.HasPages.
 	Open, HasPages bool
+	// Local says that the opener needs no handle, once the bytes are cached.
+	Local bool
 	// DoMEnd is where the DoM component ends, or 0 without one. Size is the file's, or the largest number if that is not known.
 	DoMEnd, Size uint64
 }
 
-// Describe returns the state of a regular file with a cached name, and false for any other inode.
-func (t *Opens) Describe(f fid.FID, by *Opener) (FileState, bool) {
+// Describe returns the state of a regular file with a cached name, and false for any other inode. objectless
+// says whether a layout has no objects.
+func (t *Opens) Describe(f fid.FID, by *Opener, objectless func(layout []byte) bool) (FileState, bool) {
 	n := t.inodes.find(f)
 	if n == nil {
 		return FileState{}, false
@@ -251,6 +249,7 @@ func (t *Opens) Describe(f fid.FID, by *Opener) (FileState, bool) {
 	s := FileState{Open: n.open.servesLocked(by), HasPages: n.hasPages, DoMEnd: layout.OnMDTOf(n.layout), Size: attr.SizeMax}
 	if n.describesFileLocked() {
 		s.Size = n.attr.Size
+		s.Local = t.permitsLocked(by, n) && objectless(n.layout)
 	}
 	return s, n.held&ldlm.Lookup != 0 && n.attr.IsFile()
 }

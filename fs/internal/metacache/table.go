@@ -67,7 +67,9 @@ type inode struct {
 	// listing (allnames.go). Both go with Update. guarded by mu
 	newNames uint16
 	listed   bool
-	attr     attr.Attr // guarded by mu
+	// ahead says that the file was fetched ahead, and not opened by an application since. guarded by mu
+	ahead bool
+	attr  attr.Attr // guarded by mu
 	// changed is the transno of this client's newest change of a directory that attr follows. guarded by mu
 	changed wire.Transno
 	layout  []byte // guarded by mu
