@@ -16,6 +16,9 @@ const streamBytes = 256 << 10
 // cuts a long file into short objects.
 const streamWrites = 8
 
+// streamReads is the same for a read. Clients read a stream in requests of 1 MiB.
+const streamReads = 32
+
 // writeFile writes into the file of an object of size bytes, past the cache if that is longer than cacheMiB. Bytes that
 // were allocated ahead count, and so does the size of the write: they tell of a stream before it begins.
 func writeFile(file store.Object, size int64, b []byte, off, cacheMiB int64) error {
@@ -33,7 +36,8 @@ const severalReaders = math.MaxUint32
 // client has a cache of its own.
 func readFile(ob *Object, client uint32, b []byte, off, cacheMiB int64) (int, error) {
 	s, ok := ob.file.(store.Streamer)
-	if !ok || len(b) < streamBytes || (ob.size.Load()-1)>>20 < cacheMiB {
+	reach := max(ob.size.Load()-1, streamReads*int64(len(b)))
+	if !ok || len(b) < streamBytes || reach>>20 < cacheMiB {
 		return ob.file.ReadAt(b, off)
 	}
 	ob.reader.CompareAndSwap(0, client+1)
