@@ -43,6 +43,7 @@ func processesOf(k *kernelRef) Processes {
 // Precondition: the caller is the goroutine that serves ctx.
 func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 	h.cached.flushed.Store(true)
+	h.teachHabit()
 	h.noteCachedReads()
 	if err := h.standing(); err != nil || !h.write {
 		return h.Flush()

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/dom"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
@@ -144,8 +145,7 @@ func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags ui
 		return nil, err
 	}
 	if !paged {
-		h.AvoidPages()
-		h.SparePages()
+		h.passPages(who)
 		return h, nil
 	}
 	h.in.followed.Store(true)
@@ -168,6 +168,15 @@ func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags ui
 // ServeDeferred prepares the handle of a new, unnamed inode for a file that the kernel has open already, past its page cache. who has opened it.
 func (h *Handle) ServeDeferred(who *mdc.Caller) {
 	h.openedBy(who)
+	h.passPages(who)
+}
+
+// passPages is for the handle of a deferred open that goes past the page cache.
+func (h *Handle) passPages(who *mdc.Caller) {
+	if who.Stream {
+		h.noteProgram()
+		h.SetBypassReason(kernelcache.BypassStream)
+	}
 	h.AvoidPages()
 	h.SparePages()
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync/atomic"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
@@ -14,7 +16,6 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
-	"golang.org/x/sys/unix"
 )
 
 // Handle is an open regular file. Its methods may be called at once from many goroutines.
@@ -61,6 +62,9 @@ type Handle struct {
 	// fillKind is the FillKind of its first scattered read whose reader was seen.
 	fillKind atomic.Uint32
 	stream   stream
+	// access is the access mode of the open. program is 0 unless the handle writes a stream, or is expected to.
+	access  uint32
+	program atomic.Uint32
 
 	writers writerThreads
 	cached  cachedReads
@@ -112,10 +116,17 @@ func (h *Handle) Read(ctx context.Context, b []byte, off uint64) (int, error) {
 	keep := h.reason != kernelcache.NotBypassed // Each mmap(2) of such a handle drops the file's pages: see fuse_file_mmap in Linux.
 	n, err := h.in.file.ReadPages(ctx, b, off, lov.How{Sole: h.sharesMappings(), Keep: keep, Reader: &h.reader})
 	if err == nil {
-		h.bytesRead.Add(uint64(n))
-		h.noteRead()
+		h.countRead(n)
 	}
 	return n, h.in.ioError(err)
+}
+
+// countRead follows a read that has got n bytes.
+func (h *Handle) countRead(n int) {
+	if h.bytesRead.Add(uint64(n)) > 0 {
+		h.teachHabit()
+	}
+	h.noteRead()
 }
 
 // WaitWithPages calls wait for a Read that keeps its pages locked, and reads them again afterwards. Lock recalls go around those pages meanwhile.
@@ -135,8 +146,7 @@ func (h *Handle) readPast(ctx context.Context, b []byte, off uint64, keep bool) 
 	}
 	n, err := h.in.file.Read(ctx, b, off, &lov.How{Direct: h.direct, Keep: keep, Reader: &h.reader})
 	if err == nil {
-		h.bytesRead.Add(uint64(n))
-		h.noteRead()
+		h.countRead(n)
 	}
 	return n, h.in.ioError(err)
 }

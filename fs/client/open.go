@@ -184,7 +184,8 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	h := &Handle{
 		c: c, in: in, id: e.Handle, shared: o.shared, append: flags&syscall.O_APPEND != 0, direct: flags&syscall.O_DIRECT != 0,
 		write: writable(flags), atime: c.atimePolicy(&e.Attr, flags), epoch: o.epoch, thread: o.thread, squashed: e.Squashed,
-		sync: c.opts.Sync || flags&(syscall.O_SYNC|syscall.O_DSYNC) != 0 || e.Attr.Flags&attr.FlagSync != 0,
+		access: flags & syscall.O_ACCMODE,
+		sync:   c.opts.Sync || flags&(syscall.O_SYNC|syscall.O_DSYNC) != 0 || e.Attr.Flags&attr.FlagSync != 0,
 	}
 	h.setOpener(o.uid, o.job)
 	h.expectCachedReads(e, flags)

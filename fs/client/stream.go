@@ -3,7 +3,6 @@ package client
 import (
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"syscall"
 
 	"github.com/strakefs/strake/fs/extent"
@@ -38,26 +37,19 @@ func (s *stream) longer(bytes uint64) bool {
 	return s.end-s.start > bytes
 }
 
-// streamers has the threads that have written a stream longer than write_cache_max_mb since they last opened a file for writing alone. One that
-// loses its slot to another has its next file cached. The guess gives 1.06 times the rate of large files in a row (docs/performance.md, "Scheduling").
-type streamers [64]atomic.Uint32
-
-func (s *streamers) note(thread uint32) { s[thread%uint32(len(s))].Store(thread) }
-
-func (s *streamers) take(thread uint32) bool {
-	return thread != 0 && s[thread%uint32(len(s))].CompareAndSwap(thread, 0)
-}
-
 // Bypass is for a handle that was just opened with these flags of open(2), on a kernel that keeps pages and writes past them coherent. It makes the handle
 // go past the pages in three cases:
 //
 //   - More than write_cache_max_mb was reserved for the file while it was empty, and it has not been written or opened since.
-//   - It cannot read, and the file that its thread has written before was such a stream.
+//   - The file is empty, and its program writes such streams (streamers.go).
 //   - It cannot read, and updates a file of which the kernel has few pages to lose. Tasks that share a file open it so, and the first of them cannot
 //     know of the others: its writes would take the slow way of a shared file through the pages.
 func (h *Handle) Bypass(flags uint32) {
 	reserved := h.c.meta.SwapReserved(h.in.fid, false) && h.write && flags&syscall.O_TRUNC == 0
-	follows := flags&syscall.O_ACCMODE == syscall.O_WRONLY && h.c.streamers.take(h.thread)
+	follows := h.in.file.Size() == 0 && h.c.ExpectsStream(h.thread, flags)
+	if follows {
+		h.noteProgram()
+	}
 	updates := flags&(syscall.O_ACCMODE|syscall.O_CREAT|syscall.O_TRUNC) == syscall.O_WRONLY && !h.HasPagedReaders() &&
 		(h.in.file.Size() <= streamWrite || !h.c.meta.HasPages(h.in.fid))
 	h.bypasses = reserved || follows || updates
@@ -105,7 +97,7 @@ func (h *Handle) follow(off, n uint64) {
 	cached := uint64(h.c.params.streamCached.Load())
 	e := h.stream.wrote(off, n, cached)
 	if n >= streamWrite && h.stream.longer(cached) {
-		h.c.streamers.note(h.thread)
+		h.c.streamers.learn(h.noteProgram(), habitStreams)
 	}
 	if k := h.c.kernel.Load(); k != nil && !e.Empty() && h.Paged() {
 		k.DropPages(h.in.fid, e.Start, e.Len())

@@ -295,6 +295,7 @@ func (f *FS) create(cancel <-chan struct{}, in *fuse.CreateIn, name string, what
 	f.cache.Names.Enter(in.NodeId)
 	defer f.cache.Names.Leave(in.NodeId)
 	who.Paged = f.c.Cache != nil && f.cache.Pages.MayWritePaged(&in.InHeader)
+	who.Stream = who.Paged && f.cache.Pages.MapsDirect() && f.c.ExpectsStream(in.Pid, in.Flags)
 	file, err := f.c.Create(ctx, &who, f.node(in.NodeId), name, what, &a)
 	if in.Flags&syscall.O_EXCL != 0 && !what.Tmpfile {
 		err = f.exclusiveResult(ctx, &who, &in.InHeader, name, err)

@@ -31,6 +31,8 @@ type Caller struct {
 	Identify Identifier
 	// Paged, of an open, says that the caller may write through the kernel's page cache.
 	Paged bool
+	// Stream, of a create, says that the file is to be written past that cache all the same.
+	Stream bool
 	// Removers, of an unlink or a rename, identifies the process for the trash; nil leaves it unknown.
 	Removers Removers
 }

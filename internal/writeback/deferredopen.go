@@ -66,8 +66,8 @@ func (c *Cache) mayOpenLocked(t *terms, who *mdc.Caller, a *attr.Attr, flags uin
 }
 
 func (c *Cache) openLocked(n *inode, id fid.FID, who *mdc.Caller, flags uint32) *deferredOpen {
-	// Such a handle goes past the page cache. It is write-only, since mayOpenLocked defers no other of these kinds, so nobody maps it.
-	direct := posix.Writes(flags) && (flags&syscall.O_APPEND != 0 || !who.Paged)
+	// Such a handle goes past the page cache. Its reads are not deferred, so a mapping of it gets no page that lacks a lock.
+	direct := posix.Writes(flags) && (flags&syscall.O_APPEND != 0 || !who.Paged || who.Stream)
 	f := &deferredOpen{
 		c: c, n: n, id: id, who: *who,
 		flags: flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC), direct: direct,
@@ -82,7 +82,7 @@ func (f *deferredOpen) read(ctx context.Context, b []byte, offset uint64) (count
 	err = f.c.read(ctx, f.id, func(n *inode) error {
 		n.wasRead = true
 		count = copy(b, n.data[min(offset, uint64(len(n.data))):])
-		if n.state != held {
+		if n.state != held || f.direct {
 			return errNotDeferred
 		}
 		return f.c.accessLocked(n, f.c.o.Client.AtimeDue(&n.attr, f.flags))

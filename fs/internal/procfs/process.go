@@ -32,3 +32,9 @@ func (*FS) ThreadExists(thread uint32) bool {
 
 // receiverFound interprets the result of sending signal 0: permission is checked only for a receiver that exists.
 func receiverFound(err error) bool { return err == nil || errors.Is(err, os.ErrPermission) }
+
+// NameOf returns the name that a thread has from its program, or has given itself. It returns nil for a thread that cannot be seen.
+func (p *FS) NameOf(thread uint32) []byte {
+	name, _ := p.Read(thread, "comm")
+	return name
+}

@@ -5,6 +5,7 @@ import (
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/strakefs/strake/fs/fid"
 	records "github.com/strakefs/strake/fs/internal/kernelcache"
 )
@@ -69,3 +70,6 @@ func applyCaching(ctx context.Context, h Opened, decision caching, flags uint32)
 func (p *Pages) MayWritePaged(caller *fuse.InHeader) bool {
 	return p.canObserve(caller) && p.features.has(featureCallerSyscall)
 }
+
+// MapsDirect reports whether a handle that goes past the page cache can be mapped shared.
+func (p *Pages) MapsDirect() bool { return p.features.has(featureDirectMmap) }
