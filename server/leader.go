@@ -179,6 +179,11 @@ func (m *mds) groupFormat() uint64 {
 	return replica.Format
 }
 
+func (m *mds) mayLeaseExclusively() bool {
+	t := m.tenure.Load()
+	return t == nil || t.AllKnowExclusiveLeases()
+}
+
 // superseded hears that an OST has served a newer MDT, which may be this group before it was put back.
 func (m *mds) superseded(ost string) {
 	if t := m.tenure.Load(); t != nil {

@@ -225,7 +225,8 @@ func (m *mds) startMDT(ctx context.Context) error {
 	m.mdt, err = mdt.New(mdt.Options{
 		Name: m.name, FSName: label.FSName, Device: m.dev, Tables: mdt.TablesAt(0), Clients: at.clients, Slots: at.clients + 1,
 		Inspect: target.NamesOf(specs, "reply_slots", mgs.Spec().Name), Clock: n.now, Format: m.groupFormat,
-		Usage: usage, Limits: m.quota, SwitchAccounting: n.o.Config.SwitchAccounting, RootUID: uid, RootGID: gid,
+		MayLeaseExclusively: m.mayLeaseExclusively,
+		Usage:               usage, Limits: m.quota, SwitchAccounting: n.o.Config.SwitchAccounting, RootUID: uid, RootGID: gid,
 		Key: label.FSKey, Objects: m.objects, Layout: template.Append(nil), Copies: n.o.Config.Copies, Log: n.log, Stats: m.stats, Locks: n.locks,
 		ReplayWindow: target.ReplayWindowDefault, Recovered: m.objects.RecoveryEnded, Noticed: m.link.noticed,
 		FormerLayout: former.Append(nil), Guard: n.nodemaps.guard, Successor: !m.alone(), OSTDown: objects.AnyDown,

@@ -37,3 +37,6 @@ const (
 
 // FeatureBatchCookies says that the client takes BatchReply.cookies, and leaves room for them in the replay of a batch.
 const FeatureBatchCookies Features = 1 << 32
+
+// ExclusiveLeasesMax bounds the directories on which one client has exclusive leases.
+const ExclusiveLeasesMax = 1024

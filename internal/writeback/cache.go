@@ -63,13 +63,14 @@ type Cache struct {
 	mu sync.Mutex
 	// progress is broadcast when a batch, a release, a step of a large file or a request for terms has ended.
 	progress   handover.Cond
-	tree       tree       // guarded by mu
-	log        log        // guarded by mu
-	sender     sender     // guarded by mu
-	rights     rights     // guarded by mu
-	losses     losses     // guarded by mu
-	kept       keptData   // guarded by mu
-	neighbours neighbours // guarded by mu
+	tree       tree        // guarded by mu
+	log        log         // guarded by mu
+	sender     sender      // guarded by mu
+	rights     rights      // guarded by mu
+	losses     losses      // guarded by mu
+	kept       keptData    // guarded by mu
+	neighbours neighbours  // guarded by mu
+	wishes     leaseWishes // guarded by mu
 	// writeBacks counts the closes of large files whose data is on its way. guarded by mu
 	writeBacks int
 	files      int // deferred opens; guarded by mu
@@ -82,7 +83,7 @@ func New(o Options) *Cache {
 	c := &Cache{o: o, wake: make(chan struct{}, 1), tree: newTree()}
 	c.log.untilClose = o.UntilClose
 	c.life, c.cancel = context.WithCancel(context.Background())
-	c.rights = rights{tickets: map[fid.Seq]uint64{}, terms: map[termsKey]*terms{}, making: map[uint64]bool{}}
+	c.rights = rights{tickets: map[fid.Seq]uint64{}, terms: map[termsKey]*terms{}, making: map[uint64]bool{}, leased: map[uint64]bool{}}
 	c.register(cmp.Or(o.Stats, stats.NewRegistry()), o.StatsPrefix+"writeback_")
 	o.Client.SetDeferrer(c)
 	c.workers.Go(c.sendLoop)

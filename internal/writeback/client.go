@@ -124,6 +124,9 @@ func (c *Cache) accessLocked(n *inode, due bool) error {
 	if !due {
 		return nil
 	}
+	if n.leased {
+		return errNotDeferred
+	}
 	_, t, err := c.changeableLocked(n.attr.FID)
 	if err == nil {
 		n.attr.Atime = c.logLocked(t, &change{kind: wire.ChangeAccess, by: n.owner(), n: n})

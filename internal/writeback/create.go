@@ -31,6 +31,9 @@ func (c Client) Make(ctx context.Context, who *mdc.Caller, parent fid.FID, name 
 // Create makes a regular file and opens it.
 func (c Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) (File, error) {
 	open, err := c.Cache.create(ctx, who, parent, name, what, a)
+	if err == errNotDeferred && deferrable(what) && c.Cache.leaseIfDue(ctx, who, parent) {
+		open, err = c.Cache.create(ctx, who, parent, name, what, a)
+	}
 	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}, entry{parent.Ino(), name}); !ordinary {
 		return File{deferred: open}, err
 	}
@@ -112,13 +115,10 @@ func (c *Cache) makeTop(ctx context.Context, who *mdc.Caller, parent fid.FID, na
 	defer c.mu.Unlock()
 	ino := what.FID.Ino()
 	c.o.Client.Outdate(what.FID)
-	if err == nil && r.making[ino] && a.NoXattr && a.Flags&^attr.FlagProjInh == 0 {
+	if err == nil && r.making[ino] && mayHold(a) {
 		n := &inode{attr: *a, at: entry{parent.Ino(), name}, template: what.Inherited, changed: c.log.acked, lookedUp: c.o.UntilClose}
-		c.tree.inodes[ino], c.tree.names[n.at] = n, n
+		c.tree.addTop(n)
 		c.o.Client.MadeHeld(what.FID, parent)
-		if dir := c.tree.inodes[n.at.dir]; dir != nil {
-			c.tree.countOther(dir, name, -1)
-		}
 	}
 	delete(r.making, ino)
 	if kind := status.Of(err); kind == status.Overtaken || kind == status.Protocol { // After an eviction the sequence is nobody's.

@@ -5,7 +5,8 @@
 // Words:
 //
 //   - delegated sequence: a sequence of FIDs whose inodes no other client may see before this mount has released them.
-//   - held inode: one of such a sequence that is in the Cache. A tree of them begins with a directory that an ordinary request has made.
+//   - held inode: one of such a sequence that is in the Cache. A tree of them begins with a directory that an ordinary request has made,
+//     or with one of any sequence on which the mount has an exclusive lease (exclusive.go).
 //   - change: a deferred operation. The log has those that the MDT has not acknowledged. An inode without any is clean.
 //   - terms: the MDT's permission to defer changes of one owner's inodes, with the layout of new files. Every recall ends all terms.
 //   - release: to hand a held inode to package client for good. That happens on a recall, before an operation that cannot be deferred, and for room.

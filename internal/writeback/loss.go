@@ -129,6 +129,7 @@ func (c *Cache) Evicted() {
 	r.inUse, r.spare, r.next, r.floor = 0, 0, 0, 0
 	r.evictions++
 	clear(r.making)
+	clear(r.leased)
 }
 
 // Refused tells that an MDT which was started again cannot repeat a batch. Any held inode may have been in it. It does not wait.

@@ -50,6 +50,8 @@ func (c Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) er
 	if c.Cache.OutlivesClose() {
 		err = c.Cache.change(ctx, r.From, func(from *inode, t *terms) error { return c.Cache.renameLocked(who, r, from, t) })
 	}
+	c.Cache.beginRename()
+	defer c.Cache.endRename()
 	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}, entry{r.From.Ino(), r.FromName}, entry{r.To.Ino(), r.ToName}); !ordinary {
 		return err
 	}

@@ -33,7 +33,7 @@ func (t *terms) mayCreate(who *mdc.Caller, dir *inode) bool {
 
 // mayUnname reports whether it is certain to let n, which may be nil, be taken out of a directory.
 func (t *terms) mayUnname(who *mdc.Caller, dir, n *inode) bool {
-	if n == nil || n.state != held {
+	if n == nil || n.state != held || n.leased {
 		return false
 	}
 	c, ok := t.least(who, &dir.attr)

@@ -195,6 +195,7 @@ func (c *Cache) Recall(call *rpc.Call) error {
 		return status.Again
 	}
 	r.behind = time.Time{}
+	maps.DeleteFunc(r.leased, func(ino uint64, _ bool) bool { return q.All || slices.Contains(q.Inos, ino) })
 	if q.All {
 		r.floor = max(r.floor, floor)
 		maps.DeleteFunc(r.tickets, func(seq fid.Seq, _ uint64) bool { return seq < fid.FromIno(floor).Seq })
@@ -218,7 +219,9 @@ func (c *Cache) recalledLocked(q *wirepb.RecallRequest) (inodes []*inode) {
 	}
 	for _, ino := range q.Inos {
 		delete(r.making, ino)
-		r.next = max(r.next, ino+1)
+		if seq := fid.FromIno(ino).Seq; seq == r.inUse || seq == r.spare { // A leased directory may be of any sequence.
+			r.next = max(r.next, ino+1)
+		}
 	}
 	for ino, n := range c.tree.inodes {
 		if q.All || slices.Contains(q.Inos, ino) || !n.attr.IsDir() && slices.Contains(q.Inos, n.at.dir) {

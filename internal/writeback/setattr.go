@@ -43,7 +43,7 @@ func (c *Cache) setattrLocked(who *mdc.Caller, n *inode, t *terms, valid attr.Va
 	if valid.Has(attr.ValidGID) {
 		next.GID = want.GID
 	}
-	if valid&^deferredAttrs != 0 || !t.maySet(who, n, &next, valid) {
+	if n.leased || valid&^deferredAttrs != 0 || !t.maySet(who, n, &next, valid) {
 		return errNotDeferred
 	}
 	ch := change{kind: wire.ChangeSetattr, by: originOf(who), job: who.Job, n: n, flags: uint32(valid),

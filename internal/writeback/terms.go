@@ -53,8 +53,10 @@ type rights struct {
 	refused time.Time
 	// floor is the highest that a recall was told.
 	floor uint64
-	// making has the directories that ordinary requests are making, and that no recall has named.
+	// making has the directories that ordinary requests are making or leasing, and that no recall has named.
 	making map[uint64]bool
+	// leased has those with exclusive leases, until their recall. One that was released for another reason may still have held files.
+	leased map[uint64]bool
 	// terms keeps those of earlier epochs while the log may rely on their allowances.
 	terms map[termsKey]*terms
 	// epoch grows when all terms end, evictions when the sequences do.
@@ -181,7 +183,7 @@ func (c *Cache) Restore(ctx context.Context, v *rpc.Recovery) error {
 	c.mu.Lock()
 	r := &c.rights
 	r.epoch++
-	q := &wirepb.DelegateRequest{Restore: true, Floor: r.floor}
+	q := &wirepb.DelegateRequest{Restore: true, Floor: r.floor, Dirs: slices.Sorted(maps.Keys(r.leased))}
 	for _, seq := range slices.Sorted(maps.Keys(r.tickets)) {
 		ticket := r.tickets[seq]
 		if c.o.SeqTicket != nil {
@@ -196,11 +198,13 @@ func (c *Cache) Restore(ctx context.Context, v *rpc.Recovery) error {
 		}
 	}
 	c.mu.Unlock()
-	if len(q.Seqs) == 0 {
+	if len(q.Seqs)+len(q.Dirs) == 0 {
 		return nil
 	}
-	err := v.Do(ctx, &rpc.Request{Op: wire.OpDelegate, Body: q})
-	if kind := status.Of(err); kind == status.Again || kind == status.NotSupport {
+	var reply wirepb.DelegateReply
+	err := v.Do(ctx, &rpc.Request{Op: wire.OpDelegate, Body: q, Reply: &reply})
+	lostLeases := err == nil && int(reply.RestoredDirs) < len(q.Dirs)
+	if kind := status.Of(err); kind == status.Again || kind == status.NotSupport || lostLeases {
 		c.Evicted()
 		return nil
 	}

@@ -45,6 +45,8 @@ type inode struct {
 	defined uint64
 	// large says that the MDT has the inode without a name, or is making it: see large.go.
 	large bool
+	// leased says that it is a directory under an exclusive lease. Only changes of its entries are deferred: see exclusive.go.
+	leased bool
 	// wasRead says that the kernel may have a page of which only a part was written.
 	wasRead bool
 	// keptBytes is what the inode counts for among keptData, 0 if it is not there.
@@ -77,6 +79,14 @@ func newTree() tree {
 // absent reports whether a held directory certainly lacks a name.
 func (t *tree) absent(dir *inode, name string) bool {
 	return t.names[entry{dir.ino(), name}] == nil && (dir.others == 0 || t.others.Absent(dir.ino(), name))
+}
+
+// addTop begins to hold a directory that the MDT has.
+func (t *tree) addTop(n *inode) {
+	t.inodes[n.ino()], t.names[n.at] = n, n
+	if dir := t.inodes[n.at.dir]; dir != nil {
+		t.countOther(dir, n.at.name, -1)
+	}
 }
 
 // link gives n a name in a held directory, and unlink takes it away.

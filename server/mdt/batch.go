@@ -20,7 +20,7 @@ import (
 )
 
 // batch serves BATCH: a holder's deferred changes become one transaction. Recalls wait for it, so it waits for no other
-// client. It declares no dependencies, because only its own client has ever changed these inodes, and no batch is
+// client. It declares no dependencies, because all changes of these inodes by others are on disk, and no batch is
 // replayed after one that was refused.
 func (q *request) batch() error {
 	m := wirepb.BatchRequestFromVTPool()
@@ -109,7 +109,13 @@ func (q *request) batchHolder() (*inodeHolder, error) {
 func (q *request) lockBatch(m *wirepb.BatchRequest, holder *inodeHolder) error {
 	seen := make(map[uint64]bool, len(m.Changes))
 	seen[0] = true
+	isLeased := func(ino uint64) bool {
+		return !q.replay.on && q.h.delegations.exclusive.holderOf(fid.FromIno(ino)) != nil
+	}
 	for _, c := range m.Changes {
+		if isLeased(c.Ino) || isLeased(c.Replaced) {
+			return errNotDeferrable
+		}
 		for _, ino := range [...]uint64{c.Ino, c.Dir, c.ToDir, c.Replaced} {
 			if seen[ino] {
 				continue
@@ -119,7 +125,9 @@ func (q *request) lockBatch(m *wirepb.BatchRequest, holder *inodeHolder) error {
 			if !f.IsFile() || (!q.replay.on && q.h.delegations.holderOf(f) != holder) {
 				return status.Errorf(status.Stale, "mdt: a batch changes %v, which its client does not hold", f)
 			}
-			if ino != c.Ino || wire.ChangeKind(c.Kind) != wire.ChangeCreate || c.Unnamed {
+			if isLeased(ino) {
+				q.op.Locks.Distinct(f, ldlm.EX, ldlm.Update)
+			} else if ino != c.Ino || wire.ChangeKind(c.Kind) != wire.ChangeCreate || c.Unnamed {
 				q.op.Locks.Distinct(f, ldlm.EX, ldlm.Full&^ldlm.DOM)
 			}
 		}

@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/puzpuzpuz/xsync/v4"
+
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
@@ -46,6 +48,8 @@ type inodeHolder struct {
 	// Inodes below floor are released, as are those in released with the files in them. guarded by mu
 	floor    uint64
 	released map[uint64]bool
+	// leased has the directories on which it has exclusive leases. guarded by mu
+	leased map[uint64]bool
 	// reservations is empty while the client has no deferred changes. grants counts the requests for them. guarded by mu
 	reservations map[quota.Owner]*reservation
 	grants       uint64
@@ -61,11 +65,15 @@ type delegations struct {
 	mu                        sync.Mutex     // held to replace bySeq
 	holders                   []*inodeHolder // guarded by mu
 	batches, changes, recalls *stats.Counter
+	exclusive                 exclusiveLeases
 }
 
 func (d *delegations) init(h *Handler) {
 	r, base := h.registry, "mdt."+h.o.Name+".writeback_"
 	d.h = h
+	d.exclusive.byIno = xsync.NewMap[uint64, *inodeHolder]()
+	r.Func("ldlm.namespaces."+stats.Element(Namespace(h.o.Name))+".exclusive_leases",
+		"Directories in which one client defers its creates under an exclusive lease.", func() int64 { return int64(d.exclusive.byIno.Size()) })
 	d.batches = r.Counter(base+"batches", "Batches of deferred changes from mounts with the option writeback.")
 	d.changes = r.Counter(base+"changes", "Changes in those batches, without those of files that were removed before they were sent.")
 	d.recalls = r.Counter(base+"recalls", "Times that a client had to send its deferred changes for somebody else.")
@@ -93,6 +101,9 @@ func (d *delegations) update(change func(map[fid.Seq]*inodeHolder)) {
 
 // holderOf is the client that may hold f, nil for none. It does not know that a file is released with its directory.
 func (d *delegations) holderOf(f fid.FID) *inodeHolder {
+	if k := d.exclusive.holderOf(f); k != nil {
+		return k
+	}
 	k := d.all()[f.Seq]
 	if k == nil {
 		return nil
@@ -116,7 +127,10 @@ func (d *delegations) join(xs *export) *inodeHolder {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if xs.holder.Load() == nil {
-		xs.holder.Store(&inodeHolder{xs: xs, recalling: semaphore.NewWeighted(1), released: map[uint64]bool{}, reservations: map[quota.Owner]*reservation{}})
+		xs.holder.Store(&inodeHolder{
+			xs: xs, recalling: semaphore.NewWeighted(1),
+			released: map[uint64]bool{}, leased: map[uint64]bool{}, reservations: map[quota.Owner]*reservation{},
+		})
 		d.holders = append(d.holders, xs.holder.Load())
 	}
 	return xs.holder.Load()
@@ -128,6 +142,7 @@ func (d *delegations) leave(xs *export) {
 		d.dropSeqs(k, fid.SeqLast+1)
 		k.mu.Lock()
 		k.endReservationsLocked()
+		d.exclusive.endLocked(k, nil, true)
 		k.mu.Unlock()
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -207,7 +222,7 @@ func (d *delegations) recall(ctx context.Context, k *inodeHolder, q *wirepb.Reca
 		return err
 	}
 	defer k.recalling.Release(1)
-	wanted := len(q.Inos) > 0 && !slices.ContainsFunc(q.Inos, func(ino uint64) bool { return d.holderOf(fid.FromIno(ino)) == nil })
+	wanted := len(q.Inos) > 0 && !slices.ContainsFunc(q.Inos, func(ino uint64) bool { return d.holderOf(fid.FromIno(ino)) != k })
 	k.mu.Lock()
 	grants, flushes := k.grants, len(q.Inos) == 0 && len(k.reservations) > 0
 	q.All = q.All || wanted && len(k.released) >= releasedMax
@@ -228,8 +243,11 @@ func (d *delegations) recall(ctx context.Context, k *inodeHolder, q *wirepb.Reca
 		k.endReservationsLocked()
 	}
 	for _, ino := range q.Inos {
-		k.released[ino] = true
+		if d.all()[fid.FromIno(ino).Seq] == k {
+			k.released[ino] = true
+		}
 	}
+	d.exclusive.endLocked(k, q.Inos, q.All)
 	k.floor = max(k.floor, r.Floor)
 	maps.DeleteFunc(k.released, func(ino uint64, _ bool) bool { return ino < k.floor })
 	k.mu.Unlock()

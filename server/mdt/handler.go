@@ -120,6 +120,8 @@ type Options struct {
 	Noticed func() bool
 	// Format returns the highest on-disk format that may be stored, which never falls; nil for the newest.
 	Format func() uint64
+	// MayLeaseExclusively reports whether every replica knows exclusive leases of directories; nil for yes.
+	MayLeaseExclusively func() bool
 	// Successor is target.Options'.
 	Successor bool
 	// Guard is target.Options'. It has its key.

@@ -1,6 +1,8 @@
 package mdt
 
 import (
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -14,7 +16,6 @@ import (
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
-	"golang.org/x/sync/semaphore"
 )
 
 // RepairMax is the most problems of one REPAIR. A request goes over all entries once, whatever it has.
@@ -49,6 +50,7 @@ func (q *request) repair() error {
 		return err
 	}
 	defer h.mending.turn.Release(1)
+	defer h.delegations.exclusive.pause()()
 	if err := h.delegations.recallEach(ctx, true); err != nil {
 		return err
 	}

@@ -51,7 +51,7 @@ func (k *inodeHolder) endReservationsLocked() {
 // notDeferred is the refusal of terms. The client logs why, and sends its changes one by one.
 func notDeferred(why string) error { return status.Errorf(status.Again, "%s", why) }
 
-// delegate serves DELEGATE. It waits for nothing.
+// delegate serves DELEGATE. It waits for no client.
 func delegate(q *request) error {
 	m, r, policy := &wirepb.DelegateRequest{}, &wirepb.DelegateReply{}, q.guard.policy
 	switch err := q.decode(m); {
@@ -61,12 +61,15 @@ func delegate(q *request) error {
 		return status.ReadOnly
 	case m.Restore != q.h.target.Recovering() || m.Restore && !q.x.Restored:
 		return notDeferred("only a recovery takes delegations back, and it grants no new ones")
-	case (!m.Restore || len(m.Owners) > 0) && (policy.Frozen() || policy.Fenced() || policy.MapsAny()):
+	case (!m.Restore || len(m.Owners)+len(m.Dirs) > 0) && (policy.Frozen() || policy.Fenced() || policy.MapsAny()):
 		return notDeferred("the client's nodemap maps ids, has a fileset or is read-only")
 	case !m.Restore && q.xs.limitedJobs.anyLimited(q.h.limiter, q.x, m.Owners):
 		return notDeferred("a rate limit applies to the user")
 	}
 	k := q.h.delegations.join(q.xs)
+	if len(m.Dirs) > 0 && !m.Restore {
+		return leaseExclusively(q, k, m)
+	}
 	if err := k.checkSeqs(&q.guard, m); err != nil {
 		return err
 	}
@@ -76,6 +79,7 @@ func delegate(q *request) error {
 	if len(m.Seqs) > 0 { // After addSeqs: a reissue must find every sequence that the key before has signed.
 		r.Ticket = q.guard.seqTicket(m.Seqs[len(m.Seqs)-1])
 	}
+	r.RestoredDirs = q.h.delegations.exclusive.restore(k, m.Dirs)
 	q.c.Reply = r
 	if m.Restore && q.xs.batchRefused.Load() { // Without reservations the batches behind that one are refused too.
 		m.Owners = nil

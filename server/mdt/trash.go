@@ -24,7 +24,7 @@ func (h *Handler) startTrash() {
 	h.trash = trash.New(trash.Options{
 		Ops: h.ops, Log: h.log, Format: h.format, InUse: h.opens.inUse,
 		Recovering:   func() bool { return h.target.Recovering() },
-		FlushClients: h.FlushClients, RecallDir: h.delegations.release,
+		FlushClients: h.FlushClients, RecallDir: h.delegations.release, PauseLeases: h.delegations.exclusive.pause,
 	})
 	h.ops.Reclaimer = h.trash
 	get := func() string {

@@ -11,6 +11,7 @@ export interface Namespace extends Origin {
   resource_count?: number
   lease_count?: number
   leased_files?: number
+  exclusive_leases?: number
   granted?: number
   cancelled?: number
   converted?: number

@@ -88,7 +88,7 @@ export function LocksPage() {
     <>
       <Verdict health={locks.health} sub={`${plural(servers.length, 'lock server')}. Pick a resource to see its queues.`}>
         <Cell name="Locks" value={sum(current, (n) => n.lock_count)}>{`on ${plural(sum(current, (n) => n.resource_count) ?? 0, 'resource')}`}</Cell>
-        <Cell name="Directory leases" value={sum(current, (n) => n.lease_count)}>{`for ${plural(sum(current, (n) => n.leased_files) ?? 0, 'file')}`}</Cell>
+        <Cell name="Directory leases" value={sum(current, (n) => n.lease_count)}>{`for ${plural(sum(current, (n) => n.leased_files) ?? 0, 'file')}, and ${sum(current, (n) => n.exclusive_leases) ?? 0} exclusive`}</Cell>
         <Cell name="Waiting" value={waiting}>{locks.waits?.[0] && `the longest for ${age(locks.waits[0].ms)}`}</Cell>
         <SeriesCell name="Granted" series="lockGrant" say={perSecond} />
         <SeriesCell name="Called back" series="lockCallBack" say={perSecond} />

@@ -66,6 +66,18 @@ func (t *Opens) permitsLocked(by *Opener, n *inode) bool {
 	return posix.CertainToOpen(&by.Cred, &n.attr, allowed == wire.LocalOpensTrusted, by.Flags)
 }
 
+// NameOf returns a name that a lock keeps for an inode. The root directory has none.
+func (c *Cache) NameOf(f fid.FID) (e Entry, named bool) {
+	n := c.inodes.find(f)
+	if n == nil {
+		return e, false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	entry, _ := n.entryLocked()
+	return Entry{Parent: entry.FID, Name: entry.Name}, entry.Name != ""
+}
+
 // entryLocked returns a name that a lock keeps for the inode. The root directory needs none.
 func (n *inode) entryLocked() (entry mdc.Subject, ok bool) {
 	i := slices.IndexFunc(n.names, func(l link) bool { return !l.hidden })

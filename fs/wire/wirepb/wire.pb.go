@@ -15217,7 +15217,11 @@ type DelegateRequest struct {
 	Restore bool   `protobuf:"varint,4,opt,name=restore,proto3" json:"restore,omitempty"`
 	Floor   uint64 `protobuf:"varint,5,opt,name=floor,proto3" json:"floor,omitempty"`
 	// tickets, with restore, has that of each sequence.
-	Tickets       []uint64 `protobuf:"fixed64,6,rep,packed,name=tickets,proto3" json:"tickets,omitempty"`
+	Tickets []uint64 `protobuf:"fixed64,6,rep,packed,name=tickets,proto3" json:"tickets,omitempty"`
+	// dirs are the inode numbers of directories on which the client wants exclusive leases: one, in which caller may create files, or with
+	// restore all that it had. Servers up to 0.3.0 grant none.
+	Dirs          []uint64 `protobuf:"varint,7,rep,packed,name=dirs,proto3" json:"dirs,omitempty"`
+	Caller        *Caller  `protobuf:"bytes,8,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -15290,6 +15294,20 @@ func (x *DelegateRequest) GetFloor() uint64 {
 func (x *DelegateRequest) GetTickets() []uint64 {
 	if x != nil {
 		return x.Tickets
+	}
+	return nil
+}
+
+func (x *DelegateRequest) GetDirs() []uint64 {
+	if x != nil {
+		return x.Dirs
+	}
+	return nil
+}
+
+func (x *DelegateRequest) GetCaller() *Caller {
+	if x != nil {
+		return x.Caller
 	}
 	return nil
 }
@@ -15367,7 +15385,10 @@ type DelegateReply struct {
 	// ticket proves the delegation of the sequence to the next start.
 	Ticket uint64 `protobuf:"fixed64,5,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	// large_files says that the MDT takes changes with unnamed.
-	LargeFiles    bool `protobuf:"varint,6,opt,name=large_files,json=largeFiles,proto3" json:"large_files,omitempty"`
+	LargeFiles bool `protobuf:"varint,6,opt,name=large_files,json=largeFiles,proto3" json:"large_files,omitempty"`
+	// dir has the attributes of a directory whose exclusive lease is granted, and layout is then its default. restored_dirs counts those taken back.
+	Dir           *Attr  `protobuf:"bytes,7,opt,name=dir,proto3" json:"dir,omitempty"`
+	RestoredDirs  uint32 `protobuf:"varint,8,opt,name=restored_dirs,json=restoredDirs,proto3" json:"restored_dirs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -15442,6 +15463,20 @@ func (x *DelegateReply) GetLargeFiles() bool {
 		return x.LargeFiles
 	}
 	return false
+}
+
+func (x *DelegateReply) GetDir() *Attr {
+	if x != nil {
+		return x.Dir
+	}
+	return nil
+}
+
+func (x *DelegateReply) GetRestoredDirs() uint32 {
+	if x != nil {
+		return x.RestoredDirs
+	}
+	return 0
 }
 
 // BatchRequest has deferred changes in their order. They become one transaction.
@@ -17749,19 +17784,21 @@ const file_wire_proto_rawDesc = "" +
 	"\x06result\x18\x01 \x01(\fR\x06result\"1\n" +
 	"\x0eReclaimRequest\x12\x1f\n" +
 	"\vavail_bytes\x18\x01 \x01(\x04R\n" +
-	"availBytes\"\xbc\x01\n" +
+	"availBytes\"\xfd\x01\n" +
 	"\x0fDelegateRequest\x12\x12\n" +
 	"\x04seqs\x18\x01 \x03(\x06R\x04seqs\x12/\n" +
 	"\x06owners\x18\x02 \x03(\v2\x17.strake.wire.QuotaOwnerR\x06owners\x12\x1a\n" +
 	"\btemplate\x18\x03 \x01(\fR\btemplate\x12\x18\n" +
 	"\arestore\x18\x04 \x01(\bR\arestore\x12\x14\n" +
 	"\x05floor\x18\x05 \x01(\x04R\x05floor\x12\x18\n" +
-	"\atickets\x18\x06 \x03(\x06R\atickets\"J\n" +
+	"\atickets\x18\x06 \x03(\x06R\atickets\x12\x12\n" +
+	"\x04dirs\x18\a \x03(\x04R\x04dirs\x12+\n" +
+	"\x06caller\x18\b \x01(\v2\x13.strake.wire.CallerR\x06caller\"J\n" +
 	"\n" +
 	"QuotaOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x18\n" +
-	"\aproject\x18\x03 \x01(\rR\aproject\"\xa8\x01\n" +
+	"\aproject\x18\x03 \x01(\rR\aproject\"\xf2\x01\n" +
 	"\rDelegateReply\x12\x16\n" +
 	"\x06layout\x18\x01 \x01(\fR\x06layout\x12\x18\n" +
 	"\atrusted\x18\x02 \x01(\bR\atrusted\x12\x16\n" +
@@ -17769,7 +17806,9 @@ const file_wire_proto_rawDesc = "" +
 	"\x05trash\x18\x04 \x01(\bR\x05trash\x12\x16\n" +
 	"\x06ticket\x18\x05 \x01(\x06R\x06ticket\x12\x1f\n" +
 	"\vlarge_files\x18\x06 \x01(\bR\n" +
-	"largeFiles\"\x86\x01\n" +
+	"largeFiles\x12#\n" +
+	"\x03dir\x18\a \x01(\v2\x11.strake.wire.AttrR\x03dir\x12#\n" +
+	"\rrestored_dirs\x18\b \x01(\rR\frestoredDirs\"\x86\x01\n" +
 	"\fBatchRequest\x12-\n" +
 	"\acallers\x18\x01 \x03(\v2\x13.strake.wire.CallerR\acallers\x12\x18\n" +
 	"\alayouts\x18\x02 \x03(\fR\alayouts\x12-\n" +
@@ -18170,16 +18209,18 @@ var file_wire_proto_depIdxs = []int32{
 	137, // 144: strake.wire.HealReply.damaged_history:type_name -> strake.wire.Object
 	8,   // 145: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
 	171, // 146: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	8,   // 147: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	174, // 148: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	9,   // 149: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	5,   // 150: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
-	137, // 151: strake.wire.SnapshotRequest.Cut.owners:type_name -> strake.wire.Object
-	152, // [152:152] is the sub-list for method output_type
-	152, // [152:152] is the sub-list for method input_type
-	152, // [152:152] is the sub-list for extension type_name
-	152, // [152:152] is the sub-list for extension extendee
-	0,   // [0:152] is the sub-list for field type_name
+	8,   // 147: strake.wire.DelegateRequest.caller:type_name -> strake.wire.Caller
+	9,   // 148: strake.wire.DelegateReply.dir:type_name -> strake.wire.Attr
+	8,   // 149: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	174, // 150: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	9,   // 151: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	5,   // 152: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
+	137, // 153: strake.wire.SnapshotRequest.Cut.owners:type_name -> strake.wire.Object
+	154, // [154:154] is the sub-list for method output_type
+	154, // [154:154] is the sub-list for method input_type
+	154, // [154:154] is the sub-list for extension type_name
+	154, // [154:154] is the sub-list for extension extendee
+	0,   // [0:154] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }

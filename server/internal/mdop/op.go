@@ -141,7 +141,7 @@ func (o *Op) BeginAfter(ctx context.Context, stamps ...record.Stamp) error {
 }
 
 // BeginCompound starts a transaction of many changes. From here on the Prepare methods only read and check.
-// Precondition: the caller has locked all inodes that the changes touch, and no other client has ever changed these.
+// Precondition: the caller has locked all inodes that the changes touch, and other clients' changes of these are on disk.
 func (o *Op) BeginCompound() {
 	o.compound = true
 	o.Txn.BeginCompound(o.By)

@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/strakefs/strake/fs/status"
 )
@@ -23,6 +24,13 @@ func (t *Tenure) Format() uint64 {
 	t.n.mu.Lock()
 	defer t.n.mu.Unlock()
 	return t.n.state.format()
+}
+
+// AllKnowExclusiveLeases reports whether every member has last said that it would take them back, should it come to lead.
+func (t *Tenure) AllKnowExclusiveLeases() bool {
+	t.n.mu.Lock()
+	defer t.n.mu.Unlock()
+	return !slices.ContainsFunc(t.n.state.Members, func(m member) bool { return !t.n.reportLocked(m.ID).ExclusiveLeases })
 }
 
 // checkFormat refuses a replica whose program cannot apply the group's entries.

@@ -30,6 +30,8 @@ type report struct {
 	Stopping    bool   `json:"stopping,omitempty"`
 	// Format is the highest that its program can apply.
 	Format uint64 `json:"format,omitempty"`
+	// ExclusiveLeases says that its program takes the exclusive leases of directories back in a recovery.
+	ExclusiveLeases bool `json:"exclusive_leases,omitempty"`
 	// Position is that of its log, and ClockNs its host's time.
 	Position raftlog.Position `json:"position,omitempty"`
 	ClockNs  int64            `json:"clock_ns,omitempty"`
@@ -63,6 +65,7 @@ func (n *node) reportLocked(id memberID) report {
 	r.Instance, r.KeyStage = n.o.instance, n.o.keyStage.Load()
 	r.Position, r.ClockNs = n.log.Position(), n.clockLocked(id)
 	r.Disk, r.Flush = n.diskLocked()
+	r.ExclusiveLeases = true
 	if n.o.Uptime()-n.started < rejoinedTicks*n.o.tick {
 		r.Rejoined = n.rejoined
 	}

@@ -37,6 +37,7 @@ func (t *Trash) DoAs(ctx context.Context, by mdd.Origin, top fid.FID, q *virtual
 	case q.Verb == virtual.TrashPlan:
 		err = v.plan(ctx, q, &r)
 	case q.Verb == virtual.TrashRestore:
+		defer t.o.PauseLeases()()
 		restore := restorer{view: v, ops: t.ops, recallDir: t.o.RecallDir, by: by, count: t.restored, result: &r}
 		err = restore.run(ctx, q)
 		err = cmp.Or(err, t.ops.WaitCommitted(ctx)) // What was done before an error is reported too.

@@ -44,6 +44,8 @@ type Options struct {
 	// Both wait for clients.
 	FlushClients func(context.Context) error
 	RecallDir    func(context.Context, fid.FID) error
+	// PauseLeases keeps clients from taking directories again, until resume is called.
+	PauseLeases func() (resume func())
 }
 
 // Trash is the trash of one metadata target. All methods may be called concurrently.
