@@ -6,7 +6,6 @@ import (
 	"syscall"
 
 	"github.com/puzpuzpuz/xsync/v4"
-
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"

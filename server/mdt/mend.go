@@ -1,8 +1,6 @@
 package mdt
 
 import (
-	"golang.org/x/sync/semaphore"
-
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -16,6 +14,7 @@ import (
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
+	"golang.org/x/sync/semaphore"
 )
 
 // RepairMax is the most problems of one REPAIR. A request goes over all entries once, whatever it has.

@@ -8,9 +8,8 @@ import (
 	"strconv"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/strakefs/strake/internal/handover"
+	"golang.org/x/sys/unix"
 )
 
 // SystemCall is the call that a thread waits in (proc_pid_syscall(5)). It tells what a FUSE request is for, which the request does not.

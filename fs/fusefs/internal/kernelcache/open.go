@@ -5,7 +5,6 @@ import (
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-
 	"github.com/strakefs/strake/fs/fid"
 	records "github.com/strakefs/strake/fs/internal/kernelcache"
 )
