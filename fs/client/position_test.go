@@ -89,6 +89,7 @@ func (m *pagedDir) opener(t *testing.T) func() *Dir {
 		}
 		served.Wait()
 	})
+	c.entries.New = func() any { return new(mdc.Entry) }
 	buf := make([]byte, 4096)
 	return func() *Dir { return &Dir{c: c, f: fid.Root, buf: slices.Clone(buf)} }
 }

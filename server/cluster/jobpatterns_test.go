@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 	"time"
 
@@ -389,4 +390,30 @@ func (j *job) createOutputs() {
 	j.read(j.here, "out/first", 4096)
 	j.write(j.there, "out/last", 4096)
 	j.read(j.here, "out/last", 4096)
+}
+
+// passFilesOn has one mount create files, each of which the other reads and removes at once.
+func (j *job) passFilesOn() {
+	const exclusive = unix.O_WRONLY | unix.O_CREAT | unix.O_EXCL
+	runtime.LockOSThread() // The mount learns what each thread does.
+	must(j.t, unix.Mkdir(filepath.Join(j.here, "queue"), 0o755))
+	pass := func(first, count int) {
+		for file := range count {
+			name := fmt.Sprint("queue/", first+file)
+			fd := j.open(j.here, name, exclusive)
+			_, err := unix.Write(fd, stepData(4096))
+			must(j.t, err)
+			must(j.t, unix.Close(fd))
+			j.read(j.there, name, 4096)
+			must(j.t, unix.Unlink(filepath.Join(j.there, name)))
+		}
+	}
+	pass(0, 20)
+	j.counted(func() { pass(20, 100) })
+
+	j.write(j.there, "queue/taken", 4096)
+	if _, err := unix.Open(filepath.Join(j.here, "queue/taken"), exclusive, 0o644); err != unix.EEXIST {
+		j.t.Errorf("the exclusive create of another host's file gives %v", err)
+	}
+	j.read(j.here, "queue/taken", 4096)
 }

@@ -48,7 +48,7 @@ func (s *cluster) kernelMountAs(o fs.Options) *fs.Mount {
 	}
 	m, err := fs.New(t.Context(), fs.Options{
 		Network: rpc.NewNetwork(), MGS: []string{s.mds.Config.Listen}, FSName: "strake", Timeout: 20 * time.Second,
-		Cache: osc.NewCache(32 << 20), Log: slog.New(slog.DiscardHandler), Stats: o.Stats, WriteBack: o.WriteBack,
+		Cache: osc.NewCache(32 << 20), Log: slog.New(slog.DiscardHandler), Stats: o.Stats, WriteBack: o.WriteBack, UntilClose: true,
 		Kernel: fusefs.MountOptions{Dir: dir, AllowOther: true, Options: fusefs.Options{ACL: true, UserXattr: true}},
 	})
 	if err != nil {

@@ -52,3 +52,20 @@ func TestMayHaveOpen(t *testing.T) {
 		t.Error("a thread that cannot be seen is taken for one without the file")
 	}
 }
+
+func TestExclusiveCreateIsRecognised(t *testing.T) {
+	call := parseSystemCall([]byte("257 0xffffff9c 0x7ffc10 0xc1 0x1a4 0x0 0x6 0x7ffc2a0e5f08 0x7f51c2f1\n"))
+	if call.ThirdArgument != 0xc1 || call.LastArgument != 6 {
+		t.Errorf("the call is %+v", call)
+	}
+	for stack, last := range map[string]bool{
+		"[<0>] fuse_lookup+0x66/0x190\n[<0>] fuse_atomic_open+0xcf/0x140\n[<0>] path_openat+0x7b8/0x1260\n": true,
+		"[<0>] fuse_lookup+0x66/0x190\n[<0>] __lookup_slow+0x81/0x130\n[<0>] path_openat+0xaa/0x1260\n":     false,
+		"[<0>] fuse_atomic_open+0xcf/0x140\n[<0>] fuse_dentry_revalidate+0x13b/0x340\n":                     false,
+		"": false,
+	} {
+		if looksUpLastName([]byte(stack)) != last {
+			t.Errorf("%q looks up the last name: %v", stack, !last)
+		}
+	}
+}

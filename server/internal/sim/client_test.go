@@ -39,6 +39,7 @@ type mount struct {
 	files    writeback.Client
 	endpoint *simnet.Endpoint
 	logLevel *slog.LevelVar
+	stats    *stats.Registry
 }
 
 func (m *mount) String() string { return m.name }
@@ -55,14 +56,25 @@ func (c *cluster) connect(m *mount) {
 	c.network.Heal(m.address)
 	m.endpoint = c.network.Endpoint(m.address)
 	m.logLevel = new(slog.LevelVar)
+	m.stats = stats.NewRegistry()
 	var err error
 	m.session, err = session.Connect(background, session.Options{
 		Network: m.endpoint, MGS: c.mgsAddresses(), FSName: fsName, Name: "/" + m.name, PID: c.processes,
 		WriteBack: m.writeBack, UntilClose: m.untilClose,
-		Timeout: patience, Cache: osc.NewCache(clientCacheBytes), Log: c.logger(m.name, m.logLevel), Stats: stats.NewRegistry(),
+		Timeout: patience, Cache: osc.NewCache(clientCacheBytes), Log: c.logger(m.name, m.logLevel), Stats: m.stats,
 	})
 	c.succeed("mounting "+m.name, err)
 	m.files = m.session.Files()
+}
+
+// figure adds up the mount's statistics that a pattern names.
+func (m *mount) figure(pattern string) (sum int64) {
+	_ = m.stats.Walk(pattern, func(e stats.Entry) error { // Only this function could fail.
+		n, _ := e.Value()
+		sum += n
+		return nil
+	})
+	return sum
 }
 
 // kill ends a mount's process without a word to the servers.
@@ -205,7 +217,7 @@ func (m *mount) remove(uid uint32, at string, directory bool) error {
 func (m *mount) walk(top string) (paths []string, isDirectory map[string]bool, err error) {
 	isDirectory = map[string]bool{}
 	for pending := []string{""}; len(pending) > 0; pending = pending[1:] {
-		err := m.list(path.Join(top, pending[0]), func(name string, directory bool) {
+		err := m.list(path.Join(top, pending[0]), false, func(name string, directory bool) {
 			at := path.Join(pending[0], name)
 			paths = append(paths, at)
 			if isDirectory[at] = directory; directory {
@@ -219,7 +231,7 @@ func (m *mount) walk(top string) (paths []string, isDirectory map[string]bool, e
 	return paths, isDirectory, nil
 }
 
-func (m *mount) list(at string, each func(name string, directory bool)) error {
+func (m *mount) list(at string, withAttributes bool, each func(name string, directory bool)) error {
 	a, err := m.lookUp(background, at)
 	if err != nil {
 		return err
@@ -232,7 +244,7 @@ func (m *mount) list(at string, each func(name string, directory bool)) error {
 	if err := m.files.BeforeListing(background, dir); err != nil {
 		return err
 	}
-	return dir.Read(background, 0, false, func(e *mdc.Dirent, _ bool) bool {
+	return dir.Read(background, 0, withAttributes, func(e *mdc.Dirent, _ bool) bool {
 		if name := string(e.Name); name != "." && name != ".." {
 			each(name, e.Mode&attr.TypeMask == attr.TypeDir)
 		}
@@ -309,5 +321,10 @@ func (f openFile) fsync() error {
 // close is close(2).
 func (f openFile) close() error {
 	defer f.Close()
+	return f.closeCopy()
+}
+
+// closeCopy is close(2) of a duplicate of the descriptor.
+func (f openFile) closeCopy() error {
 	return f.Flush(background, 0, func(h *client.Handle) error { return h.FlushFor(background, 0) })
 }

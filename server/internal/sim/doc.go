@@ -12,7 +12,7 @@
 //   - violation: a kind of wrong behaviour. The first one ends the run.
 //
 // The files, from the bottom: history (output and result), cluster (hosts and processes), client and tools (the calls of applications,
-// lfs and lctl), run (the generator), users, overlap, sharing, admin, faults, ambush and recover (the operations), audit (the comparison with the
+// lfs and lctl), run (the generator), users, overlap, sharing, leases, admin, faults, ambush and recover (the operations), audit (the comparison with the
 // model), seeds (a process for each seed) and scenarios (fixed orders of steps).
 //
 // Left out are the kernel and package fusefs, TLS, the dashboard, and a disk that fails a write for lack of room: a full disk is one

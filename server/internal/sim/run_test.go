@@ -79,6 +79,9 @@ func operations() []operation {
 		{name: "shared log", weight: 4, share: 60, ambushed: true, plan: (*run).sharedLog},
 		{name: "probe", weight: 4, share: 60, ambushed: true, plan: (*run).probe},
 		{name: "remove open", weight: 3, share: 60, plan: (*run).removeOpen},
+		{name: "ls -l", weight: 8, share: 70, ambushed: true, plan: (*run).listLong},
+		{name: "fill directory", weight: 2, share: 60, plan: (*run).fillDirectory},
+		{name: "queue", weight: 2, share: 60, plan: (*run).queue},
 	}
 }
 

@@ -85,6 +85,7 @@ func scenarios() map[string]scenario {
 		"new OST serves the snapshot that is left":       {hosts: 3, run: (*run).restoreOlderSnapshotOnNewOSTs},
 		"consumer outlives its producer and the MDS":     {hosts: 3, run: (*run).loseProducerWithMDS},
 		"close is reported although replies are slow":    {hosts: 3, run: (*run).closeUnderRateLimit},
+		"leases and hand-overs save requests":            {hosts: 3, untilClose: true, run: (*run).useLeases},
 		"deferred file outlives its mount":               {hosts: 3, untilClose: true, run: (*run).dieAfterDeferring},
 		"batch outlives the close that sends it":         {hosts: 3, untilClose: true, run: (*run).giveUpDeferredClose},
 		"comparison lists a file without objects":        {hosts: 4, run: (*run).restoreEmptiedWithLateOSTs},
