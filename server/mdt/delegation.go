@@ -72,7 +72,7 @@ func (d *delegations) init(h *Handler) {
 	d.exclusive.byIno = xsync.NewMap[uint64, *inodeHolder]()
 	r.Func("ldlm.namespaces."+stats.Element(Namespace(h.o.Name))+".exclusive_leases",
 		"Directories in which one client defers its creates under an exclusive lease.", func() int64 { return int64(d.exclusive.byIno.Size()) })
-	d.batches = r.Counter(base+"batches", "Batches of deferred changes from mounts with the option writeback.")
+	d.batches = r.Counter(base+"batches", "Batches of deferred changes from mounts.")
 	d.changes = r.Counter(base+"changes", "Changes in those batches, without those of files that were removed before they were sent.")
 	d.recalls = r.Counter(base+"recalls", "Times that a client had to send its deferred changes for somebody else.")
 }
