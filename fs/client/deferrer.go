@@ -144,6 +144,11 @@ func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags ui
 	if err != nil {
 		return nil, err
 	}
+	if h.write && a.Size > 0 { // A writer that is still at work does not step down.
+		h.in.mu.Lock()
+		h.in.writer.changedAt = a.Mtime
+		h.in.mu.Unlock()
+	}
 	if !paged {
 		h.passPages(who)
 		return h, nil

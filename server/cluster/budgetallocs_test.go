@@ -16,6 +16,8 @@ import (
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/internal/session"
+	"github.com/strakefs/strake/internal/writeback"
 )
 
 // allocMeter counts the allocations of steps in two sessions and their servers. It reads the heap profile, because the process's total has
@@ -30,6 +32,7 @@ type allocMeter struct {
 	// These would else be allocations of the test.
 	data     []byte
 	attr     attr.Attr
+	caller   mdc.Caller
 	creation mdc.Creation
 	write    client.Write
 
@@ -40,7 +43,9 @@ type allocMeter struct {
 
 func newAllocMeter(t *testing.T) *allocMeter {
 	c := newCluster(t, clusterOptions{osts: 2})
-	m := &allocMeter{t: t, here: c.mount(false), there: c.mount(false), data: make([]byte, 1<<20), sites: map[[32]uintptr]string{}}
+	byDefault := session.Options{UntilClose: true}
+	m := &allocMeter{t: t, here: c.mountWith(byDefault), there: c.mountWith(byDefault), data: make([]byte, 1<<20), sites: map[[32]uintptr]string{}}
+	m.caller.Paged = true
 	m.warmUp()
 	// With one processor and no collections but those of profile, a sync.Pool returns what was put into it.
 	processors, gcPercent, rate := runtime.GOMAXPROCS(1), debug.SetGCPercent(-1), runtime.MemProfileRate
@@ -76,25 +81,25 @@ func (m *allocMeter) run(s step) {
 	case write1MiB:
 		m.create(1 << 20)
 	case openAndClose:
-		h, err := m.here.Open(bg, &root, m.file, syscall.O_RDWR, &m.attr)
+		f, err := m.here.files.Open(bg, &m.caller, m.file, syscall.O_RDWR, &m.attr)
 		must(m.t, err)
-		m.close(m.here, h)
+		m.close(m.here, f)
 	case readThere:
-		must(m.t, m.there.Lookup(bg, &root, m.dir, m.name, &m.attr))
-		h, err := m.there.Open(bg, &root, m.attr.FID, syscall.O_RDONLY, &m.attr)
+		must(m.t, m.there.files.Lookup(bg, &root, m.dir, m.name, &m.attr))
+		f, err := m.there.files.Open(bg, &root, m.attr.FID, syscall.O_RDONLY, &m.attr)
 		must(m.t, err)
-		_, err = h.Read(bg, m.data[:4<<10], 0)
+		_, err = f.Ordinary().Read(bg, m.data[:4<<10], 0)
 		must(m.t, err)
-		m.close(m.there, h)
+		m.close(m.there, f)
 	case unlinkHere:
-		must(m.t, m.here.Unlink(bg, &root, m.dir, m.name, false))
+		must(m.t, m.here.files.Unlink(bg, &root, m.dir, m.name, false))
 	case unlinkThere:
-		must(m.t, m.there.Unlink(bg, &root, m.dir, m.name, false))
+		must(m.t, m.there.files.Unlink(bg, &root, m.dir, m.name, false))
 	case syncBoth:
 		must(m.t, m.here.SyncFS(bg))
 		must(m.t, m.there.SyncFS(bg))
 	case nextDir:
-		must(m.t, m.here.Make(bg, &root, fid.Root, fmt.Sprint("d", m.files), &mdc.Creation{Mode: attr.TypeDir | 0o755}, &m.attr))
+		must(m.t, m.here.files.Make(bg, &root, fid.Root, fmt.Sprint("d", m.files), &mdc.Creation{Mode: attr.TypeDir | 0o755}, &m.attr))
 		m.dir = m.attr.FID
 	case nextFile:
 		m.files++
@@ -106,21 +111,21 @@ func (m *allocMeter) run(s step) {
 
 func (m *allocMeter) create(size int) {
 	m.creation = mdc.Creation{Mode: attr.TypeFile | 0o644, Open: true, Flags: syscall.O_WRONLY | syscall.O_EXCL}
-	h, err := m.here.Create(bg, &root, m.dir, m.name, &m.creation, &m.attr)
+	f, err := m.here.files.Create(bg, &m.caller, m.dir, m.name, &m.creation, &m.attr)
 	must(m.t, err)
-	m.file = h.FID()
+	m.file = f.FID()
 	if size > 0 {
 		m.write.Data = append(m.write.Data[:0], m.data[:size])
-		_, err := h.Write(bg, &m.write)
+		_, err := f.Write(bg, m.data[:size], 0, 0, func(h *client.Handle) (int, error) { return h.Write(bg, &m.write) })
 		must(m.t, err)
 	}
-	m.close(m.here, h)
+	m.close(m.here, f)
 }
 
 // close returns when the MDT has the report.
-func (m *allocMeter) close(on *mount, h *client.Handle) {
-	must(m.t, h.FlushFor(bg, 0))
-	h.Release()
+func (m *allocMeter) close(on *mount, f writeback.File) {
+	must(m.t, f.Flush(bg, 0, func(h *client.Handle) error { return h.FlushFor(bg, 0) }))
+	f.Close()
 	must(m.t, on.mdc.DrainReports(bg))
 }
 

@@ -86,7 +86,12 @@ func (m *mount) end() {
 // mount starts a session, and waits until it is connected to the OSTs of s.config.
 func (s *cluster) mount(readOnly bool) *mount {
 	s.t.Helper()
-	m := connect(s.t, s.mds.Config.Listen, session.Options{ReadOnly: readOnly, MDTLease: s.lease})
+	return s.mountWith(session.Options{ReadOnly: readOnly, MDTLease: s.lease})
+}
+
+func (s *cluster) mountWith(o session.Options) *mount {
+	s.t.Helper()
+	m := connect(s.t, s.mds.Config.Listen, o)
 	for _, target := range s.config.Targets {
 		connected := func(c *osc.OSC) bool { return uint32(c.Index()) == target.Index && c.Health() == osc.Healthy }
 		if target.Kind == mgc.KindOST {

@@ -75,9 +75,9 @@ func TestOpenAheadMemoryLimit(t *testing.T) {
 	m := s.sharer(t)
 	m.set("max_read_ahead_mb", "1")
 	most := 0
-	for i, f := range m.list(s.sharer(t).publish("f", 56, size)) {
+	for _, f := range m.list(s.sharer(t).publish("f", 56, size)) {
 		must(t, m.verify(&root, f, syscall.O_NOATIME))
-		most = max(most, m.figure("cached_opens")-(i+1))
+		most = max(most, m.figure("open_ahead_files")-m.figure("open_ahead_hits"))
 	}
 	if most == 0 || most*size > 1<<20 {
 		t.Errorf("up to %d files of %d bytes were ahead of the reader, want some and at most 1 MiB", most, size)

@@ -39,7 +39,10 @@ func TestRemovalTakesFewRecalls(t *testing.T) {
 	s := newCluster(t, clusterOptions{})
 	writer, reader := s.sharer(t), s.sharer(t)
 	files := writer.publish("f", 300, 10)
-	reader.cacheOpens(&root, reader.list(files)...)
+	for _, f := range reader.list(files) {
+		must(t, reader.verify(&root, f, syscall.O_RDONLY))
+	}
+	reader.drain()
 	allowed, lastRecall := len(files)/5, time.Now()
 	for _, f := range files {
 		began, before := time.Now(), reader.recalls()

@@ -10,10 +10,9 @@ import (
 
 // demandWait is a request that waits until a client has obeyed a Demand.
 type demandWait struct {
-	res    ldlm.ResID
-	holder *Client
-	waiter Recipient
-	since  time.Duration
+	res            ldlm.ResID
+	holder, waiter Recipient
+	since          time.Duration
 }
 
 // demandWaits are bounded by the requests in flight.
@@ -30,6 +29,17 @@ func (s *Server) NoteWait(res ldlm.ResID, holder, waiter *Client) (end func()) {
 
 // NoteWaitOf is NoteWait for a request that says who asks.
 func (s *Server) NoteWaitOf(res ldlm.ResID, holder *Client, waiter Recipient) (end func()) {
+	return s.NoteWaitBetween(res, Recipient{Client: holder}, waiter)
+}
+
+// NoteWaitBetween is NoteWaitOf that also says for whom the inode is held. If the holder has a lock on it, that lock's asker counts instead.
+func (s *Server) NoteWaitBetween(res ldlm.ResID, holder, waiter Recipient) (end func()) {
+	locks, _ := s.ns.Resource(s.now(), res)
+	for _, l := range locks.Holders {
+		if l.Client == holder.Client.id && l.By.User != 0 {
+			holder.By = l.By
+		}
+	}
 	d := &s.demanded
 	w := &demandWait{res: res, holder: holder, waiter: waiter, since: s.now()}
 	d.mu.Lock()
@@ -48,7 +58,7 @@ func (s *Server) demandWaits(n int) (all []Contended) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, w := range d.list[:min(n, len(d.list))] {
-		holder := Party{Client: w.holder.name, Mode: ldlm.EX, Bits: ldlm.Full, Blocked: true}
+		holder := Party{Client: w.holder.Client.name, By: w.holder.By, Mode: ldlm.EX, Bits: ldlm.Full, Blocked: true}
 		waiter := Party{Client: s.nameOf(ldlm.Local), By: w.waiter.By, Mode: ldlm.PR, Bits: ldlm.Full, Held: s.now() - w.since}
 		if w.waiter.Client != nil {
 			waiter.For = w.waiter.Client.name

@@ -159,6 +159,8 @@ type heldError struct {
 	by *inodeHolder
 	// inos is that inode and, of a file, its directory.
 	inos []uint64
+	// owner is that of the inode, if the MDT has it.
+	owner ldlm.Asker
 }
 
 func (e *heldError) Error() string {
@@ -187,15 +189,19 @@ func (g *heldGate) Admit(t *mdd.Txn, f fid.FID) error {
 		return nil
 	}
 	var n record.Inode
-	if t.GetUngated(f, &n) != nil || n.IsDir() || n.State&record.StateTmpfile != 0 {
-		return &heldError{k, []uint64{f.Ino()}}
+	if t.GetUngated(f, &n) != nil {
+		return &heldError{by: k, inos: []uint64{f.Ino()}}
+	}
+	owner := ldlm.Asker{User: n.UID + 1}
+	if n.IsDir() || n.State&record.StateTmpfile != 0 {
+		return &heldError{k, []uint64{f.Ino()}, owner}
 	}
 	if at, named := n.Parent(); named && d.holderOf(at.Dir) == k {
-		return &heldError{k, []uint64{f.Ino(), at.Dir.Ino()}}
+		return &heldError{k, []uint64{f.Ino(), at.Dir.Ino()}, owner}
 	}
 	// A batch may have moved the file into a held directory before the one that was read has been released.
 	if before := n.Own; t.GetUngated(f, &n) == nil && n.Own != before {
-		return &heldError{k, []uint64{f.Ino()}}
+		return &heldError{k, []uint64{f.Ino()}, owner}
 	}
 	return nil
 }
@@ -208,7 +214,8 @@ func (d *delegations) recallFor(ctx context.Context, xs *export, by ldlm.Asker, 
 	if xs != nil {
 		waiter.Client = xs.locks
 	}
-	end := d.h.ldlm.NoteWaitOf(ldlm.InodeRes(fid.FromIno(held.inos[0])), held.by.xs.locks, waiter)
+	holder := lockd.Recipient{Client: held.by.xs.locks, By: held.owner}
+	end := d.h.ldlm.NoteWaitBetween(ldlm.InodeRes(fid.FromIno(held.inos[0])), holder, waiter)
 	defer end()
 	return d.recall(ctx, held.by, &wirepb.RecallRequest{Inos: held.inos})
 }

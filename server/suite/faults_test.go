@@ -21,7 +21,24 @@ import (
 // faulty starts a cluster for one test, whose processes allow fault injection.
 func faulty(t testing.TB, clients int) *mounts {
 	t.Helper()
-	c := newCluster(t, layoutProcesses, clusterOptions{osts: 2, clients: clients, env: []string{"STRAKE_FAULT_INJECTION=on"}})
+	return faultyWith(t, clients, "")
+}
+
+// inBatchesAndSingly runs a test on two faulty mounts whose changes may travel in batches, and on two that send a request for each.
+func inBatchesAndSingly(t *testing.T, test func(*testing.T, *mounts)) {
+	t.Parallel()
+	for _, option := range []string{"writeback=close", "nowriteback"} {
+		t.Run(option, func(t *testing.T) {
+			t.Parallel()
+			test(t, faultyWith(t, 2, option))
+		})
+	}
+}
+
+// faultyWith is faulty with mount options.
+func faultyWith(t testing.TB, clients int, options string) *mounts {
+	t.Helper()
+	c := newCluster(t, layoutProcesses, clusterOptions{osts: 2, clients: clients, mount: options, env: []string{"STRAKE_FAULT_INJECTION=on"}})
 	return &mounts{cluster: c, at: c.dirs()}
 }
 
@@ -228,9 +245,9 @@ var modifications = []modification{
 
 // TestLostReplyRepeatsNothing (case 06): the reply to a call that changes names is lost after it ran. It is answered from its
 // slot: no second create, no link count too low, and no EEXIST or ENOENT for the application.
-func TestLostReplyRepeatsNothing(t *testing.T) {
-	t.Parallel()
-	m := faulty(t, 2)
+func TestLostReplyRepeatsNothing(t *testing.T) { inBatchesAndSingly(t, lostReplyRepeatsNothing) }
+
+func lostReplyRepeatsNothing(t *testing.T, m *mounts) {
 	m.shortenSilence(t)
 	dirs := m.folders(t)
 	for i, c := range modifications {
@@ -253,7 +270,7 @@ func lostReply(t *testing.T, m *mounts, dirs []string, i int, c modification, va
 	if c.before != nil {
 		must(t, c.before(dir))
 	}
-	m.fail(t, "mds", "drop_reply", strconv.Itoa(val), "op:"+c.op+"+target:*-MDT0000+times:1")
+	m.fail(t, "mds", "drop_reply", strconv.Itoa(val), "op:batch|"+c.op+"+target:*-MDT0000+times:1")
 	within(t, 60*time.Second, c.op, func() error { return c.do(dir) })
 	if n := m.failed(t, "mds", 0); n != 1 {
 		t.Errorf("%d: %d replies to %s were lost", i, n, c.op)
@@ -270,8 +287,10 @@ func lostReply(t *testing.T, m *mounts, dirs []string, i int, c modification, va
 // TestStoppedServerRepeatsNothing (case 06): the MDS stands still for longer than a connection may be silent, with calls
 // under way that would fail if they ran twice.
 func TestStoppedServerRepeatsNothing(t *testing.T) {
-	t.Parallel()
-	m := faulty(t, 2)
+	inBatchesAndSingly(t, stoppedServerRepeatsNothing)
+}
+
+func stoppedServerRepeatsNothing(t *testing.T, m *mounts) {
 	m.shortenSilence(t)
 	dirs := m.folders(t)
 	for i, c := range modifications {
@@ -282,7 +301,7 @@ func TestStoppedServerRepeatsNothing(t *testing.T) {
 		}
 	}
 	// Each runs, and its answer comes only after the stop.
-	m.fail(t, "mds", "delay_request", "2000", "op:create|link|unlink|rename|setxattr|removexattr")
+	m.fail(t, "mds", "delay_request", "2000", "op:batch|create|link|unlink|rename|setxattr|removexattr")
 	tasks := make([]func() error, len(modifications))
 	for i, c := range modifications {
 		tasks[i] = func() error {
@@ -350,8 +369,10 @@ func TestLostEnqueueReplyLeavesOneLock(t *testing.T) {
 // TestResentRequestIsAnsweredAcrossARestart: a request ran, its reply was lost, and the MDS died before the client could send
 // it again. Committed or not, it has happened once when the application gets its answer.
 func TestResentRequestIsAnsweredAcrossARestart(t *testing.T) {
-	t.Parallel()
-	m := faulty(t, 2)
+	inBatchesAndSingly(t, resentRequestIsAnsweredAcrossARestart)
+}
+
+func resentRequestIsAnsweredAcrossARestart(t *testing.T, m *mounts) {
 	dirs := m.folders(t)
 	for i, committed := range []bool{true, false} {
 		for j, c := range modifications {
@@ -363,7 +384,7 @@ func TestResentRequestIsAnsweredAcrossARestart(t *testing.T) {
 			if c.before != nil {
 				must(t, c.before(dir))
 			}
-			loc, when := "drop_reply,drop_request", "op:"+c.op+"+times:1,op:connect+target:*-MDT0000"
+			loc, when := "drop_reply,drop_request", "op:batch|"+c.op+"+times:1,op:connect+target:*-MDT0000"
 			if !committed {
 				m.waitCommitted(t)
 				loc, when = loc+",pause_commit", when+",target:*-MDT0000"
@@ -395,8 +416,10 @@ func TestNoSpaceIsTold(t *testing.T) {
 	dirs := m.folders(t)
 	must(t, touch(dirs[0]+"/old"))
 	m.fail(t, "mds", "no_space", "0", "target:*-MDT0000")
+	is(t, "a mkdir for which the MDT has set room aside", os.Mkdir(dirs[0]+"/promised", 0o755), nil)
 	is(t, "mkdir", os.Mkdir(dirs[0]+"/d", 0o755), unix.ENOSPC)
 	is(t, "create", exclusive(dirs[1]+"/f"), unix.ENOSPC)
+	must(t, nlink(dirs[1]+"/promised", 2))
 	is(t, "unlink", os.Remove(dirs[1]+"/old"), nil)
 	m.fail(t, "mds", "0", "0", "always")
 	must(t, os.Mkdir(dirs[0]+"/d", 0o755))

@@ -45,7 +45,7 @@ func (m *mounts) directReads(t *testing.T, count int) *errgroup.Group {
 func TestManyRequestsInFlight(t *testing.T) {
 	t.Parallel()
 	const count = 200
-	m := faulty(t, 1)
+	m := faultyWith(t, 1, "nowriteback") // Batches would take one slot.
 	t.Run("reads", func(t *testing.T) {
 		m.fail(t, "oss0", "delay_request", "3600000", "op:read")
 		readers := m.directReads(t, count)

@@ -20,7 +20,7 @@ func TestChangeOfAKilledCallerIsSeen(t *testing.T) {
 			dirs := m.folders(t)
 			shell(t, dirs[0], "touch f g; ln f second")
 			before := shell(t, dirs[0], look)
-			m.fail(t, "mds", "delay_request", "2000", "op:"+c.op+"+times:1")
+			m.fail(t, "mds", "delay_request", "2000", "op:batch|"+c.op+"+times:1")
 			caller := exec.Command("sh", "-c", "exec "+c.command)
 			caller.Dir = dirs[0]
 			must(t, caller.Start())

@@ -67,9 +67,7 @@ func TestTwoMountsWithMinimalPools(t *testing.T) {
 	if os.Getenv("STRAKE_SUITE_POOLS") == "min" {
 		m := sharedMounts(t, layoutProcesses)
 		for _, setting := range minimalPools {
-			if !strings.Contains(setting, "writeback") || os.Getenv("STRAKE_SUITE_MOUNT") == "writeback" {
-				m.checkSetting(t, setting)
-			}
+			m.checkSetting(t, setting)
 		}
 		return
 	}

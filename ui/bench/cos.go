@@ -95,7 +95,7 @@ lower limit at least 0.97, from 40 slices of each arm on.`,
 // run starts the system, runs the slices, stops it and prints the report. It blocks until done.
 func (o cosOptions) run(ctx context.Context, out io.Writer) error {
 	var found cosSamples
-	machine, err := trial{dir: o.dir, clients: 2}.run(ctx, func(s *system) (err error) {
+	machine, err := trial{dir: o.dir, clients: 2, clientFlags: singleRequests()}.run(ctx, func(s *system) (err error) {
 		found, err = o.measure(ctx, s)
 		return err
 	})

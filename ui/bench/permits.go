@@ -58,7 +58,7 @@ holds when every ratio is at least 0.98, and its lower limit at least 0.96. Roun
 
 func (o *permitOptions) run(ctx context.Context, out io.Writer) error {
 	var found []*comparison
-	machine, err := trial{dir: o.dir, clients: 1}.run(ctx, func(s *system) error {
+	machine, err := trial{dir: o.dir, clients: 1, clientFlags: singleRequests()}.run(ctx, func(s *system) error {
 		o.servers, o.deadline = s.list[:3], time.Now().Add(o.length())
 		var spells []spell
 		for _, where := range [...]string{"MDT", "OST"} {

@@ -127,7 +127,8 @@ func mustBeEmpty(dir string) error {
 func (o quotaOptions) run(ctx context.Context, out io.Writer) error {
 	found := quotaSamples{}
 	var pairs []dbenchPair
-	machine, err := trial{dir: o.dir, clients: 1, flags: []string{"--quota-accounting=switch"}}.run(ctx, func(s *system) error {
+	setUp := trial{dir: o.dir, clients: 1, flags: []string{"--quota-accounting=switch"}, clientFlags: singleRequests()}
+	machine, err := setUp.run(ctx, func(s *system) error {
 		f, err := newQuotaField(s)
 		if err != nil {
 			return err

@@ -160,7 +160,7 @@ func (r *seedRun) run(ctx context.Context, dir string, out io.Writer) error {
 func (r *seedRun) one(ctx context.Context, dir string, sd seed) (machine, error) {
 	began := time.Now()
 	r.now.begin("%s", sd.ticket)
-	t := trial{dir: dir, clients: sd.mounts, flags: []string{faultInjection, "--quota-accounting=switch"}}
+	t := trial{dir: dir, clients: sd.mounts, flags: []string{faultInjection, "--quota-accounting=switch"}, clientFlags: singleRequests()}
 	return t.run(ctx, func(s *system) (err error) {
 		r.s, r.servers, r.found = s, s.list[:3], &seedReport{Ticket: sd.ticket, Title: sd.title}
 		if r.crowd, err = newCrowd(ctx, s); err != nil {

@@ -95,7 +95,7 @@ func (r *seedRun) withClient(ctx context.Context, count int, flags []string, use
 	if overTLS(ctx) {
 		trust = []string{"--token", oss.flagValue("--token"), "--cert-dir", oss.flagValue("--cert-dir")}
 	}
-	args := slices.Concat([]string{oss.cmd.Args[0], "--role=client", "--mgs", oss.flagValue("--mgs")}, trust, flags)
+	args := slices.Concat([]string{oss.cmd.Args[0], "--role=client", "--mgs", oss.flagValue("--mgs")}, trust, singleRequests(), flags)
 	for i := range count {
 		dir := r.mountPoint(first + i)
 		if err := os.MkdirAll(dir, 0o755); err != nil {

@@ -46,3 +46,6 @@ func (t trial) run(ctx context.Context, measure func(s *system) error) (machine,
 	}
 	return m, nil
 }
+
+// singleRequests are the clientFlags of experiments on what the MDT does for each create. A batch checks neither dependencies nor limits.
+func singleRequests() []string { return []string{"-o", "nowriteback"} }

@@ -20,7 +20,7 @@ func TestWhyNamesWhoPreventsCaching(t *testing.T) {
 		"madvise(MADV_RANDOM)":                  {Handles: 1, AroundFaults: 90 << 20},
 		"names that it lacks (12 so far)":       {Directory: true, Attributes: true, AbsentNames: 12},
 		"Another client is changing it":         {Directory: true},
-		"This mount has made it with -o writeb": {Deferred: true},
+		"This mount has made it": {Deferred: true},
 	} {
 		e := explanation{Caching: caching}
 		if text := strings.Join(e.sentences(), "\n"); !strings.Contains(text, want) {

@@ -26,12 +26,12 @@ func TestOnlyLargeReadsOfALongObjectsOnlyReaderAreStreams(t *testing.T) {
 		object, size int64
 		stream       bool
 	}{
-		{1, 2 << 20, streamBytes, false}, {1, 3 << 20, streamBytes - 1, false}, {0, 2<<20 + 1, streamBytes, true}, {0, 3 << 20, streamBytes, true},
-		{1, 3 << 20, streamBytes, false}, {0, 3 << 20, streamBytes, false},
+		{1, 32 << 20, streamBytes, false}, {1, 33 << 20, streamBytes - 1, false}, {0, 32<<20 + 1, streamBytes, true}, {0, 33 << 20, streamBytes, true},
+		{0, 2 << 20, 1<<20 - 1, false}, {0, 2 << 20, 1 << 20, true}, {1, 33 << 20, streamBytes, false}, {0, 33 << 20, streamBytes, false},
 	} {
 		h.stream = !c.stream
 		ob.size.Store(c.object)
-		if _, err := readFile(ob, c.client, make([]byte, c.size), 0, 2); err != nil || h.stream != c.stream {
+		if _, err := readFile(ob, c.client, make([]byte, c.size), 0, 32); err != nil || h.stream != c.stream {
 			t.Errorf("%+v: stream %v, %v", c, h.stream, err)
 		}
 	}
