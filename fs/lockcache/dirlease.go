@@ -262,14 +262,14 @@ func (t *dirLeases) shed(res ldlm.ResID) {
 	t.revokeLocked(t.c.ctx, slot, job{why: WhyUnused, desc: lock.Desc, bits: lock.Desc.Bits})
 }
 
-// leaseOf returns the resource of the lease that covers an inode.
-func (t *dirLeases) leaseOf(res ldlm.ResID) (ldlm.ResID, bool) {
+// leaseOf returns the resource of the lease that covers an inode, and all that were ever its members. Without a lease there are none.
+func (t *dirLeases) leaseOf(res ldlm.ResID) (lease ldlm.ResID, inos []uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if m, _ := t.findLocked(res); m != nil {
-		return m.lease.res, true
+		return m.lease.res, m.lease.inos
 	}
-	return ldlm.ResID{}, false
+	return lease, nil
 }
 
 // lose empties the table after the mirror has dropped all locks. It appends a lock for each member to lost.

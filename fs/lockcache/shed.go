@@ -1,9 +1,11 @@
 package lockcache
 
 import (
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 )
 
@@ -49,12 +51,14 @@ func (c *Cache) shed(list []Part) {
 		s.mu.Unlock()
 	}
 	defer c.cancels.hurry()
+	var done []ldlm.ResID // leases
 	var fx ldlm.Effects
 	for _, part := range list {
 		if part.Bits == 0 {
 			c.leases.shed(part.Res)
-		} else if lease, isMember := c.leases.leaseOf(part.Res); isMember {
-			c.shedLocks(Part{Res: lease, Bits: part.Bits}, &fx)
+		} else if lease, members := c.leases.leaseOf(part.Res); members != nil && !slices.Contains(done, lease) {
+			done = append(done, lease)
+			c.shedLease(Part{Res: lease, Bits: part.Bits}, members, &fx)
 		}
 		c.shedLocks(part, &fx)
 	}
@@ -74,5 +78,16 @@ func (c *Cache) shedLocks(part Part, fx *ldlm.Effects) {
 			j := c.jobOf(&fx.List[k], WhyUnused)
 			c.perform(&j)
 		}
+	}
+}
+
+// shedLease gives back bits of a lease. The DOM locks of its files go with their names, without which the Owner could not tell their directory.
+func (c *Cache) shedLease(lease Part, members []uint64, fx *ldlm.Effects) {
+	c.shedLocks(lease, fx)
+	if lease.Bits != ldlm.Full {
+		return
+	}
+	for _, ino := range members {
+		c.shedLocks(Part{Res: ldlm.InodeRes(fid.FromIno(ino)), Bits: ldlm.DOM}, fx)
 	}
 }
