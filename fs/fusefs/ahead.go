@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/writeback"
 )
 
-// aheadTries bounds how often one LOOKUP follows a name that is given to other files all the time.
+// aheadTries bounds how often one LOOKUP finds the same inode gone. It follows a name to other inodes without a bound.
 const aheadTries = 16
 
 // aheadOpens keep files alive, and remember symbolic links, between the LOOKUP and the OPEN or READLINK of one open(2). A name that others are renamed over all the
@@ -30,7 +30,7 @@ type aheadOpens struct {
 // aheadOpen is one thread's. Its fields are guarded by the table's mu.
 type aheadOpen struct {
 	timer *time.Timer
-	h     *client.Handle // of the file that a LOOKUP has found, nil for none
+	h     *writeback.File // that a LOOKUP has found, nil for none
 	// link and target are of the symbolic link that it has found, target nil for none.
 	link   attr.Attr
 	target []byte
@@ -38,6 +38,7 @@ type aheadOpen struct {
 
 // ask notes that a thread's OPEN came too late.
 func (a *aheadOpens) ask(tid uint32) {
+	a.done(tid) // An older entry could expire before the kernel has looked again.
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if _, ok := a.m[tid]; ok {
@@ -64,7 +65,7 @@ func (a *aheadOpens) asked(tid uint32) bool {
 }
 
 // keep holds a file, or a link and its target, for what the thread asks next; what was held before is let go.
-func (a *aheadOpens) keep(tid uint32, h *client.Handle, link *attr.Attr, target []byte) {
+func (a *aheadOpens) keep(tid uint32, h *writeback.File, link *attr.Attr, target []byte) {
 	a.mu.Lock()
 	if o, ok := a.m[tid]; ok {
 		o.h, h = h, o.h
@@ -72,7 +73,7 @@ func (a *aheadOpens) keep(tid uint32, h *client.Handle, link *attr.Attr, target 
 	}
 	a.mu.Unlock()
 	if h != nil {
-		h.Release()
+		h.Close()
 	}
 }
 
@@ -113,7 +114,7 @@ func (a *aheadOpens) end(tid uint32, o *aheadOpen) {
 	a.mu.Unlock()
 	o.timer.Stop()
 	if h != nil {
-		h.Release()
+		h.Close()
 	}
 }
 
@@ -136,19 +137,22 @@ func (f *FS) lookup(ctx context.Context, who *mdc.Caller, parent uint64, name st
 			return f.c.Getattr(ctx, who, list, a)
 		}
 	}
+	var gone fid.FID
 	for try := 0; ; try++ {
 		err := f.c.Lookup(ctx, who, f.node(parent), name, a)
 		if err != nil || !f.ahead.asked(who.PID) {
 			return err
 		}
-		var h *client.Handle
+		if a.FID != gone {
+			gone, try = a.FID, 0
+		}
+		var h *writeback.File
 		var opened attr.Attr
 		var target []byte
 		switch a.Type() {
 		case attr.TypeFile:
-			if f.c.Cache == nil || !f.c.Cache.Holds(a.FID) { // No other client removes a held file.
-				h, err = f.c.Client.Open(ctx, who, a.FID, syscall.O_RDONLY, &opened)
-			}
+			h = new(writeback.File)
+			*h, err = f.c.Open(ctx, who, a.FID, syscall.O_RDONLY, &opened)
 		case attr.TypeLink:
 			target, err = f.c.Readlink(ctx, who, a.FID)
 		}
