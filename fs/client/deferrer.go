@@ -227,3 +227,6 @@ func (h *Handle) WriteBack(ctx context.Context) error {
 		}
 	}
 }
+
+// AllOnMDT reports whether the file has a DoM component, and no objects.
+func (h *Handle) AllOnMDT() bool { return h.in.file.AllOnMDT() }

@@ -11,7 +11,7 @@ import (
 
 // vanished returns the inodes that a batch creates and removes, and that none of its other changes needs.
 func vanished(batch []*change) map[*inode]bool {
-	if !slices.ContainsFunc(batch, func(c *change) bool { return c.kind == wire.ChangeUnlink }) {
+	if len(batch) < 2 || !slices.ContainsFunc(batch, func(c *change) bool { return c.kind == wire.ChangeUnlink }) {
 		return nil
 	}
 	created, gone := map[*inode]bool{}, map[*inode]bool{}
@@ -43,6 +43,8 @@ type encoder struct {
 	changes [wire.BatchChangesMax]wirepb.Change
 	origins []origin // of request.Callers
 	gone    map[*inode]bool
+	// firstCaller is the memory of request.Callers[0].
+	firstCaller wirepb.Caller
 }
 
 func (e *encoder) encode(batch []*change) *wirepb.BatchRequest {
@@ -91,7 +93,10 @@ func (e *encoder) caller(c *change) uint32 {
 			return uint32(i)
 		}
 	}
-	m := &wirepb.Caller{}
+	m := &e.firstCaller
+	if len(q.Callers) > 0 {
+		m = &wirepb.Caller{}
+	}
 	wire.PutCaller(m, &attr.Cred{UID: c.by.uid, GID: c.by.gid, Umask: c.by.umask, Caps: c.by.caps, Claims: c.by.claims})
 	m.Job = c.job
 	q.Callers, e.origins = append(q.Callers, m), append(e.origins, c.by)

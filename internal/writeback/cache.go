@@ -57,6 +57,7 @@ type Cache struct {
 	workers sync.WaitGroup
 	wake    chan struct{} // of the sender
 	most    atomic.Int64  // writeback_max_inodes
+	trends  [61]sizeTrend
 
 	batches, recalls *stats.Counter
 

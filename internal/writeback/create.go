@@ -30,15 +30,25 @@ func (c Client) Make(ctx context.Context, who *mdc.Caller, parent fid.FID, name 
 
 // Create makes a regular file and opens it.
 func (c Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) (File, error) {
-	open, err := c.Cache.create(ctx, who, parent, name, what, a)
-	if err == errNotDeferred && deferrable(what) && c.Cache.leaseIfDue(ctx, who, parent) {
-		open, err = c.Cache.create(ctx, who, parent, name, what, a)
-	}
+	trend := c.Cache.trendOf(parent)
+	open, err := c.Cache.createFile(ctx, who, parent, name, what, a)
 	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}, entry{parent.Ino(), name}); !ordinary {
-		return File{deferred: open}, err
+		return File{deferred: open, trend: trend}, err
 	}
 	h, err := c.Client.Create(ctx, who, parent, name, what, a)
-	return File{handle: h}, c.Cache.releaseIfUnsure(ctx, err, parent)
+	return File{handle: h, trend: trend}, c.Cache.releaseIfUnsure(ctx, err, parent)
+}
+
+// createFile is create, if that is likely to save a request. It may get the directory's lease first.
+func (c *Cache) createFile(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) (*deferredOpen, error) {
+	if c.trendOf(parent).expectsLarge() {
+		return nil, errNotDeferred
+	}
+	open, err := c.create(ctx, who, parent, name, what, a)
+	if err == errNotDeferred && deferrable(what) && c.leaseIfDue(ctx, who, parent) {
+		return c.create(ctx, who, parent, name, what, a)
+	}
+	return open, err
 }
 
 // deferrable reports whether the cache makes such inodes.

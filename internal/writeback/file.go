@@ -21,6 +21,8 @@ type File struct {
 	// Exactly one of the two is set, by how the file was opened.
 	handle   *client.Handle
 	deferred *deferredOpen
+	// trend learns the size of a new file at its close. It may be nil.
+	trend *sizeTrend
 }
 
 // Open opens a regular file. The open is deferred while the cache has the file's bytes.
@@ -143,6 +145,7 @@ func (f File) Fsync(ctx context.Context, ordinary func(*client.Handle) error) er
 
 // Close ends the open, and with it the locks of flock(2). It waits for nothing.
 func (f File) Close() {
+	f.trend.closed(f.Ordinary())
 	if f.deferred != nil {
 		f.deferred.close()
 		return

@@ -20,10 +20,10 @@ type budget struct {
 // budgets is the table. A count that has fallen is lowered here in the same commit, so that it cannot rise again unseen.
 func budgets() []budget {
 	return []budget{
-		{name: "create", fuse: 4, rpcs: 2, allocs: 7, keys: 5, flushes: 1, steps: []step{createEmpty}},
-		{name: "open", fuse: 3, rpcs: 2, allocs: 4, keys: 1, flushes: 1, before: []step{createEmpty}, steps: []step{openAndClose}},
+		{name: "create", fuse: 4, rpcs: 1, allocs: 3, keys: 5, flushes: 1, steps: []step{createEmpty}},
+		{name: "open", fuse: 3, rpcs: 0, allocs: 1, keys: 0, flushes: 0, before: []step{createEmpty}, steps: []step{openAndClose}},
 		{name: "unlink", fuse: 1, rpcs: 1, allocs: 0, keys: 4, flushes: 1, before: []step{createEmpty}, steps: []step{unlinkHere}},
-		{name: "hand-over", fuse: 13, rpcs: 7, allocs: 25, keys: 6, flushes: 1, steps: []step{write4KiB, readThere, unlinkThere}},
+		{name: "hand-over", fuse: 13, rpcs: 6, allocs: 23, keys: 6, flushes: 1, steps: []step{write4KiB, readThere, unlinkThere}},
 		{name: "1 MiB file", fuse: 6, rpcs: 6, allocs: 31, keys: 35, flushes: 3, steps: []step{write1MiB}},
 	}
 }

@@ -61,7 +61,7 @@ func newAllocMeter(t *testing.T) *allocMeter {
 
 // warmUp uses so many files that the tables of both clients and of the MDT have made all their shards.
 func (m *allocMeter) warmUp() {
-	m.run(nextDir)
+	m.dir = fid.Root // Nothing is deferred there.
 	for _, steps := range [][]step{{nextFile, createEmpty}, {nextFile, readThere, unlinkThere}} {
 		m.files = 0
 		for range 1000 {

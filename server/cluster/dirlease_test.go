@@ -57,6 +57,8 @@ func TestListingTakesOneLease(t *testing.T) {
 func TestLeaseEndsWithTheMDS(t *testing.T) {
 	s := newCluster(t, clusterOptions{})
 	owner, reader := s.sharer(t), s.sharer(t)
+	defer owner.end() // before the second MDS stops
+	defer reader.end()
 	files := reader.list(owner.publish("f", 20, 10))
 	s.mds.stop()
 	s.mds.start()
@@ -73,10 +75,14 @@ func (m *sharer) namesIn(dir fid.FID) (names []string) {
 	must(m.t, err)
 	defer d.Release()
 	must(m.t, m.files.BeforeListing(bg, d))
-	must(m.t, d.Read(bg, 0, false, func(e *mdc.Dirent, _ bool) bool {
-		names = append(names, string(e.Name))
-		return true
-	}))
+	for cookie, before := uint64(0), -1; len(names) > before; {
+		before = len(names)
+		must(m.t, d.Read(bg, cookie, false, func(e *mdc.Dirent, _ bool) bool {
+			cookie = e.Cookie
+			names = append(names, string(e.Name))
+			return true
+		}))
+	}
 	return names
 }
 
@@ -147,6 +153,8 @@ func TestExclusiveLease(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newCluster(t, clusterOptions{})
 			other, m := s.sharer(t), &sharer{connect(t, s.mds.Config.Listen, session.Options{UntilClose: true})}
+			defer other.end() // before a second MDS stops
+			defer m.end()
 			dir := other.makeIn(fid.Root, "out", attr.TypeDir)
 			other.makeIn(dir, "earlier", attr.TypeFile)
 			m.fillUntilLeased("out").Close()

@@ -55,7 +55,8 @@ func (q *request) serveBatch(m *wirepb.BatchRequest) error {
 	}
 	q.op.By.Promised = true
 	q.op.BeginCompound()
-	b := newBatch(&q.op, &q.guard, &q.change, m.Layouts)
+	b := &q.deferred
+	b.reset(&q.op, &q.guard, &q.change, m.Layouts)
 	cookies := &q.rep.cookies
 	cookies.Cookies = cookies.Cookies[:0]
 	for _, c := range m.Changes {
@@ -145,7 +146,8 @@ func (q *request) commitBatch(m *wirepb.BatchRequest, holder *inodeHolder, charg
 			return err
 		}
 	}
-	r := &wirepb.BatchReply{}
+	r := &q.rep.batch
+	r.Reset()
 	if holder != nil {
 		if err := holder.covers(charges); err != nil {
 			return err

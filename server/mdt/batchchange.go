@@ -41,8 +41,14 @@ type batch struct {
 	layout layout.Layout
 }
 
-func newBatch(o *mdop.Op, g *guard, scratch *nameChanges, layouts [][]byte) *batch {
-	return &batch{op: o, guard: g, change: scratch, layouts: layouts, charges: map[quota.Owner]quota.Usage{}}
+// reset begins another batch.
+func (b *batch) reset(o *mdop.Op, g *guard, scratch *nameChanges, layouts [][]byte) {
+	charges := b.charges
+	if charges == nil {
+		charges = map[quota.Owner]quota.Usage{}
+	}
+	clear(charges)
+	*b = batch{op: o, guard: g, change: scratch, layouts: layouts, charges: charges, layout: b.layout}
 }
 
 // apply adds one change, in the name of the operation's present caller.

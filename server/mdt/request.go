@@ -48,7 +48,8 @@ type request struct {
 	// expected is the file that must stay write-pending until the client is its writer.
 	expected fid.FID
 	// change has the arguments and inodes of a change of names.
-	change nameChanges
+	change   nameChanges
+	deferred batch
 	// folder, to, child and other are the inodes of any other request, by their part in it.
 	folder, to, child, other record.Inode
 	list                     dirScan
@@ -123,7 +124,7 @@ type replies struct {
 	// finalAttrs is the part of report that is not stored.
 	finalAttrs wirepb.ReportReply
 	// cookies is the part of the reply to a batch that is not stored.
-	cookies wirepb.BatchReply
+	batch, cookies wirepb.BatchReply
 }
 
 // requestOf is the request of an Env, made at its first use.
