@@ -30,7 +30,7 @@ type leaseWishes struct {
 		dir, creates uint64
 		asked        time.Time
 	}
-	// renaming counts the ordinary renames under way, and renames all that have begun. The kernel does not lock a directory that keeps its parent.
+	// renaming counts the renames under way, and renames all that have begun. The kernel does not lock a directory that keeps its parent.
 	renaming, renames int
 }
 
@@ -49,7 +49,7 @@ func (w *leaseWishes) isDue(dir *attr.Attr, now time.Time) bool {
 	return true
 }
 
-// beginRename comes before an ordinary rename, and endRename after it. Both take a nil Cache.
+// beginRename comes before a rename, and endRename after it. Both take a nil Cache.
 func (c *Cache) beginRename() { c.countRename(1) }
 func (c *Cache) endRename()   { c.countRename(-1) }
 

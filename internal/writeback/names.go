@@ -44,14 +44,14 @@ func (c Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 
 // Rename moves a name as renameat2(2) does.
 func (c Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) error {
-	err := errNotDeferred
-	// Under UntilClose a rename is an ordinary request. While a logged one waited for its reply, a release would have the kernel forget
-	// the new name, and keep the old one.
-	if c.Cache.OutlivesClose() {
-		err = c.Cache.change(ctx, r.From, func(from *inode, t *terms) error { return c.Cache.renameLocked(who, r, from, t) })
-	}
 	c.Cache.beginRename()
 	defer c.Cache.endRename()
+	err := c.Cache.change(ctx, r.From, func(from *inode, t *terms) error {
+		if err := c.Cache.renameLocked(who, r, from, t); err != nil || c.Cache.OutlivesClose() {
+			return err
+		}
+		return c.Cache.awaitRenameLocked(ctx)
+	})
 	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}, entry{r.From.Ino(), r.FromName}, entry{r.To.Ino(), r.ToName}); !ordinary {
 		return err
 	}

@@ -65,12 +65,17 @@ func (c *Cache) handOverLocked(n *inode) {
 // takeBackLocked makes the kernel forget what it was told of n. It gives the mutex up meanwhile, and leaves the marks: a second caller must not
 // find the work done before it is.
 func (c *Cache) takeBackLocked(n *inode) {
-	at, name, attrs := client.Entry{Parent: fid.FromIno(n.at.dir), Name: n.at.name}, n.toldName, n.toldAttr
-	if name || attrs {
-		c.mu.Unlock()
-		defer c.mu.Lock()
-		c.o.Client.TakeBack(n.attr.FID, at, client.Told{Entry: name, Attr: attrs})
+	f, at, former := n.attr.FID, n.at, n.renamedFrom
+	told := client.Told{Entry: n.toldName, Attr: n.toldAttr}
+	if !told.Entry && !told.Attr {
+		return
 	}
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	if former != nil { // First, since the kernel may move it to the new name meanwhile.
+		c.o.Client.TakeBack(f, former.forClient(), told)
+	}
+	c.o.Client.TakeBack(f, at.forClient(), told)
 }
 
 // Silent implements client.Deferrer.
@@ -202,7 +207,7 @@ func (c *Cache) Recall(call *rpc.Call) error {
 	}
 	for _, n := range inodes {
 		if n.attr.IsDir() && n.lookedUp && slices.Contains(q.Inos, n.ino()) {
-			c.o.Client.Follow(n.attr.FID, client.Entry{Parent: fid.FromIno(n.at.dir), Name: n.at.name})
+			c.o.Client.Follow(n.attr.FID, n.at.forClient())
 		}
 	}
 	call.Reply = &wirepb.RecallReply{Floor: r.floor}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/internal/nameset"
 )
@@ -26,10 +27,16 @@ type entry struct {
 	name string
 }
 
+func (e entry) forClient() client.Entry {
+	return client.Entry{Parent: fid.FromIno(e.dir), Name: e.name}
+}
+
 // inode is a held inode. It has one name, or none and a link count of 0. Cache.mu guards it.
 type inode struct {
 	attr attr.Attr
 	at   entry
+	// renamedFrom is its name before a rename whose call waits or has failed, and else nil.
+	renamedFrom *entry
 	// template is the default layout of its tree. layout is a file's own.
 	template string
 	layout   []byte

@@ -31,13 +31,33 @@ func (c *Cache) changeBy(ctx context.Context, who *mdc.Caller, f fid.FID, fn fun
 				return nil
 			}
 		}
-		err := c.flushInlineLocked(ctx, number)
-		if c.log.acked < number {
-			c.startReleaseLocked(n, changed) // The change goes on, and the kernel takes it for failed.
-			return err
-		}
-		return changed.lost
+		return c.awaitLastLocked(ctx)
 	})
+}
+
+// awaitLastLocked waits for the MDT's reply to the change that the caller has just logged.
+func (c *Cache) awaitLastLocked(ctx context.Context) error {
+	number := c.log.last
+	ch := *c.log.at(number)
+	err := c.flushInlineLocked(ctx, number)
+	if c.log.acked < number {
+		c.startReleaseLocked(ch.n, ch.replaced, ch.dir, ch.toDir) // The change goes on, and the kernel takes it for failed.
+		return err
+	}
+	return ch.n.lost
+}
+
+// awaitRenameLocked is awaitLastLocked for a rename. The kernel has the old name until the call has succeeded.
+func (c *Cache) awaitRenameLocked(ctx context.Context) error {
+	ch := c.log.at(c.log.last)
+	n := ch.n
+	n.renamedFrom = &entry{ch.dir.ino(), ch.name}
+	err := c.awaitLastLocked(ctx)
+	c.o.Client.NoteRename()
+	if err == nil {
+		n.renamedFrom = nil
+	}
+	return err
 }
 
 // isBeingMadeBy reports whether a thread has created the file with this open, and the close has yet to begin.

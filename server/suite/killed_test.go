@@ -13,12 +13,13 @@ func TestChangeOfAKilledCallerIsSeen(t *testing.T) {
 	for _, c := range []struct{ op, command string }{
 		{"setattr", "chmod 600 f"}, {"setxattr", "setfacl -m u:7:rwx f"},
 		{"create", "mkdir d"}, {"link", "ln f third"}, {"unlink", "rm f"}, {"rename", "mv g f"},
+		{"rename", "mv g new"}, {"rename", "mv g h"}, {"unlink", "rm g"}, {"setattr", "chmod 600 g"}, // Write-back still holds these.
 	} {
 		t.Run(c.command, func(t *testing.T) {
 			t.Parallel()
 			m := faulty(t, 2)
 			dirs := m.folders(t)
-			shell(t, dirs[0], "touch f g; ln f second")
+			shell(t, dirs[0], "touch f g h; ln f second")
 			before := shell(t, dirs[0], look)
 			m.fail(t, "mds", "delay_request", "2000", "op:batch|"+c.op+"+times:1")
 			caller := exec.Command("sh", "-c", "exec "+c.command)

@@ -77,7 +77,7 @@ func (m *mounts) newFileTakesOneRequest(t *testing.T, here, there string) {
 // returnedCallsAreAcknowledged counts at the MDT, since any look through the other mount would recall what is deferred.
 func (m *mounts) returnedCallsAreAcknowledged(t *testing.T, here, _ string) {
 	for _, script := range []string{
-		"mkdir d", "echo 1 >d/f", "echo 2 >>d/f", "chmod 600 d/f", "setfattr -n user.a d/f", "ln -s f l", "rm d/f", "rmdir d",
+		"mkdir d", "echo 1 >d/f", "echo 2 >>d/f", "chmod 600 d/f", "setfattr -n user.a d/f", "ln -s f l", "mv d/f d/g", "rm d/g", "rmdir d",
 	} {
 		before := m.number(t, "mds", "mdt.*.writeback_changes")
 		shell(t, here, script)
@@ -94,6 +94,7 @@ func (m *mounts) refusalFailsOnlyItsOwnCall(t *testing.T, here, there string) {
 		"mkdir":  func(dir string) error { return os.Mkdir(dir+"/new", 0o755) },
 		"unlink": func(dir string) error { return unix.Unlink(dir + "/old") },
 		"chmod":  func(dir string) error { return os.Chmod(dir+"/old", 0o600) },
+		"rename": func(dir string) error { return unix.Rename(dir+"/old", dir+"/new") },
 	} {
 		dir := here + "/" + name
 		must(t, os.Mkdir(dir, 0o755))
