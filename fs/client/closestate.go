@@ -25,8 +25,8 @@ type closing struct {
 	lost bool
 	// next is what other clients are expected to do with the file once it is closed.
 	next metacache.NextUse
-	// handOver is nil unless a close has begun one.
-	handOver *handOver
+	// handOver is nil unless a close has begun one, and is closed when its request has ended.
+	handOver chan struct{}
 	// handle is the one that the report closes, 0 for none.
 	handle uint64
 	// expired is the longest slice that has not been enough for a round.

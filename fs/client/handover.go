@@ -5,7 +5,6 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/internal/metacache"
-	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/internal/handover"
 )
 
@@ -13,14 +12,6 @@ import (
 // the size, makes the mount an idle writer, and gives up the locks that the other client would have to recall.
 //
 // Invariant: no call changes the file while that request is under way. The MDT may have made a read lock of the write lock already.
-
-// handOver is the state of that request. It does not change.
-type handOver struct {
-	// done is closed when the request has ended.
-	done chan struct{}
-	// sizes is what the file had then.
-	sizes lov.Sizes
-}
 
 // handOver sends a file's bytes in that way, if it can. Whatever it has not sent stays dirty. The error is ctx's.
 func (in *inode) handOver(ctx context.Context) error {
@@ -31,8 +22,8 @@ func (in *inode) handOver(ctx context.Context) error {
 	}
 	report, next := in.reportLocked(false), in.closing.next
 	report.Cargo = in.file.Cargo()
-	state := &handOver{done: make(chan struct{}), sizes: lov.Sizes{Size: report.Size}}
-	in.closing.handOver = state
+	done := make(chan struct{})
+	in.closing.handOver = done
 	in.writer.state = writerIdle
 	in.writer.handedOver = report.Valid.Has(attr.ValidSize)
 	in.c.stepDowns.Add(1)
@@ -40,10 +31,10 @@ func (in *inode) handOver(ctx context.Context) error {
 	in.mu.Unlock()
 	go func() { // The reply has to be taken even if the caller is killed.
 		defer in.c.put(in)
-		defer close(state.done)
+		defer close(done)
 		in.mdt.MDC.HandOver(in.c.ctx, report, next == metacache.RemovedNext)
 	}()
-	return handover.Await(ctx, state.done)
+	return handover.Await(ctx, done)
 }
 
 // mayHandOverLocked reports whether the file is expected by another client, lies on the MDT alone, and has no other use on this mount.
@@ -61,10 +52,10 @@ func (in *inode) mayHandOverLocked() bool {
 // beginning, by holdWriter.
 func (in *inode) awaitHandOver(ctx context.Context) error {
 	in.mu.Lock()
-	state := in.closing.handOver
+	done := in.closing.handOver
 	in.mu.Unlock()
-	if state == nil {
+	if done == nil {
 		return nil
 	}
-	return handover.Await(ctx, state.done)
+	return handover.Await(ctx, done)
 }

@@ -172,10 +172,10 @@ func (c *Client) retireNow(in *inode) bool {
 	in.mu.Lock()
 	in.closing.beginRound()
 	file, plain := in.file, !in.gone && in.knowsLocked()
-	handedOver, state := in.writer.handedOver, in.closing.handOver
+	handedOver := in.writer.handedOver
 	in.mu.Unlock()
-	if handedOver && !file.Unwritten() {
-		return !c.retired(in, nil, false, &state.sizes)
+	if handedOver && !file.Unwritten() { // The MDT needs no size for its own bytes, and another client may have added others.
+		return !c.retired(in, nil, false, nil)
 	}
 	if !plain || file.Dirty() != 0 || !file.Usage().Sure || file.IsShortenedTo(file.Size()) {
 		return false

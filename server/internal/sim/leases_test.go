@@ -3,6 +3,7 @@ package sim
 import (
 	"path"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/strakefs/strake/server/internal/sim/model"
@@ -128,11 +129,22 @@ func (r *run) passFilesOn(producer *mount, dir string, againPercent int) {
 		if r.chance(againPercent) {
 			r.succeed("close", f.closeCopy())
 			r.checkFile(consumer, at, r.model.Live[at])
-			r.extendSmallFile(at, f)
+			r.writeAgain(at, f, consumer)
 		}
 		r.succeed("close", f.close())
 		r.consume(consumer, at)
 	}
+}
+
+// writeAgain changes a file that was handed over and is still open: through that descriptor, or from the other mount and beyond the MDT.
+func (r *run) writeAgain(at string, open openFile, other *mount) {
+	if r.chance(70) {
+		r.extendSmallFile(at, open)
+		return
+	}
+	f, err := other.open(background, users()[0], at, syscall.O_WRONLY)
+	r.succeed("open", err)
+	r.writeAndClose(f, r.model.Live[at], 0, r.randomBytes(maxFileBytes))
 }
 
 // useLeases is the scenario of this file's steps. It shows that they use what they are meant to test.
