@@ -65,8 +65,8 @@ func (ns *Namespace) Convert(now time.Duration, c *Conversion, fx *Effects) Repl
 		return Reply{Outcome: Granted, Handle: l.handle, Desc: l.desc()}
 	}
 	want := l.wanting(mode, bits)
-	if !s.splitLeases(l.res, &want) {
-		return Reply{Outcome: Denied, Status: status.NoMemory}
+	if why := s.splitLeases(l.res, &want, !c.NoWait); why != status.OK {
+		return Reply{Outcome: Denied, Status: why}
 	}
 	if c.NoWait &&
 		(l.has(markBlocked) || s.conflictsGranted(l.res, &want) || s.conflictsConverting(l.res, &want) || s.conflictsWaiting(l.res, &want)) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
 )
 
 // This file has the server's half of directory leases. A lease is one PR lock that stands for the same lock on many files, its members.
@@ -153,10 +154,11 @@ func (sh *shard) unlinkLocked(m *member) {
 	sh.ns.leased.members.Add(-1)
 }
 
-// splitLeases splits off the members that conflict with a lock that is asked for. It reports false if the shard has no room for their locks.
-func (s *step) splitLeases(res *resource, asked *lock) bool {
+// splitLeases splits off the members that conflict with a lock that is asked for, or returns why that is denied. A request that may not wait
+// splits none: it sends no recall, from which alone a client learns of the split.
+func (s *step) splitLeases(res *resource, asked *lock, mayWait bool) status.Kind {
 	if len(s.sh.members) == 0 || res.id != InodeRes(res.id.FID()) || Compatible(PR, asked.mode) {
-		return true
+		return status.OK
 	}
 	var next *member
 	for m := s.sh.members[res.id.FID().Ino()]; m != nil; m = next {
@@ -165,16 +167,20 @@ func (s *step) splitLeases(res *resource, asked *lock) bool {
 		if held.bits&(asked.bits|asked.tryBits) == 0 || !asked.stands(&held) {
 			continue
 		}
+		if !mayWait && held.bits&asked.bits != 0 {
+			s.sh.count.Denied++
+			return status.Again
+		}
 		l := s.sh.newLockLocked(res, held.client)
 		if l == nil {
-			return false
+			return status.NoMemory
 		}
 		l.fill(&Request{Mode: PR, Client: held.client, Bits: held.bits, Data: Split{Lease: m.lease.Handle, Bits: held.bits}})
 		l.asker = s.sh.internLocked(&m.lease.by)
 		s.grant(l)
 		s.sh.unlinkLocked(m)
 	}
-	return true
+	return status.OK
 }
 
 // setLeaseBits passes new bits of a lock on to its members, if it is a lease's. It returns that lease, or nil.

@@ -44,6 +44,9 @@ func TestConflictSplitsOneMember(t *testing.T) {
 	if lockLeased(ns, 0, PR, Update, &fx) != Granted || lockLeased(ns, 1, EX, Xattr, &fx) != Granted || len(fx.List) > 0 {
 		t.Fatalf("requests without a conflict have the effects %+v", fx.List)
 	}
+	if ns.Enqueue(0, &Request{Res: InodeRes(leasedFile(2)), Mode: EX, Bits: Update, Client: leaseRival, Flags: NoWait}, &fx).Outcome != Denied {
+		t.Fatal("a conflicting request that may not wait is not denied")
+	}
 	wantLeases(t, ns, 1, leasedFiles)
 
 	if lockLeased(ns, 2, EX, Update, &fx) == Granted || len(fx.List) != 1 {

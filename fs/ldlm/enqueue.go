@@ -168,8 +168,8 @@ func (l *lock) fill(r *Request) {
 
 // decide grants, queues or denies. A lock that is denied is in no queue.
 func (s *step) decide(res *resource, a *lock, r *Request) Reply {
-	if !s.splitLeases(res, a) {
-		return Reply{Outcome: Denied, Status: status.NoMemory}
+	if why := s.splitLeases(res, a, r.Flags&(NoWait|Speculative) == 0); why != status.OK {
+		return Reply{Outcome: Denied, Status: why}
 	}
 	onlyTry := res.id.Type == TypeInodeBits && a.bits == 0
 	if s.grantable(res, a, r.Flags) {
