@@ -28,8 +28,8 @@ import (
 
 // This file keeps other clients from seeing an inode of which its holder may have deferred changes (docs/design.md, "Metadata write-back").
 //
-// A client holds every inode of its delegated sequences until it releases it, which is for good. The FID alone tells the holder, so the MDT keeps
-// nothing for each inode, and also finds the holder of one that it has not heard of yet.
+// A client holds every inode of its delegated sequences until it releases it. The FID alone tells the holder, so the MDT keeps
+// nothing for each inode, and also finds the holder of one that it has not heard of yet. Only exclusive.go keeps a table.
 
 // releasedMax bounds the inodes that are recalled from a holder one by one. After that all are recalled at once.
 const releasedMax = 64

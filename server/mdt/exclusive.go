@@ -15,7 +15,7 @@ import (
 )
 
 // This file lets a client hold a directory that it has not made, or has released: an exclusive lease (docs/design.md, "Directory leases").
-// The holder defers changes of its entries alone, so other clients keep their locks on its name and its permissions.
+// The holder defers only changes of its entries, so other clients keep their locks on its name and its permissions.
 //
 // Invariant: no lease is granted while a recall of that client is under way. The end of the recall would end a lease that it has not named.
 
@@ -107,8 +107,8 @@ func leaseExclusively(q *request, k *inodeHolder, m *wirepb.DelegateRequest) err
 	return nil
 }
 
-// readForLease locks a directory's entries, and reads it into q.folder. It has other clients' changes of it committed, since a batch declares no
-// dependencies.
+// readForLease locks a directory's entries, and reads it into q.folder. It succeeds only when other clients' changes of it are on disk, since
+// a batch declares no dependencies.
 func readForLease(q *request, dir fid.FID, caller *wirepb.Caller) error {
 	if err := q.as(caller); err != nil {
 		return err
@@ -125,7 +125,20 @@ func readForLease(q *request, dir fid.FID, caller *wirepb.Caller) error {
 	if err := posix.MayCreate(&q.cred, n.Posix()); err != nil {
 		return err
 	}
+	if err := q.layouts.wishFor(nil, n); err != nil {
+		return err
+	}
+	mayDecide := q.guard.policy.AcceptsChecks() || q.cred.UID == n.UID
+	if !mayDecide || q.layouts.wish.OnMDT() == 0 || q.h.namesOnly(q.op.By.Now) {
+		return notDeferred("the client could defer no create in the directory")
+	}
 	q.op.Deps.Behind(n.Own)
 	q.op.Deps.Behind(n.Content)
-	return q.op.Deps.Agree(q.ctx())
+	if err := q.op.Deps.Agree(q.ctx()); err != nil {
+		return err
+	}
+	if q.op.Deps.RestsOnUncommitted() { // Commit on share is off.
+		return notDeferred("another client's change of the directory is not on disk")
+	}
+	return nil
 }

@@ -107,8 +107,13 @@ func (q *request) readlink() error {
 func (q *request) lockOne(f fid.FID, m ldlm.Mode, b ldlm.Bits) error {
 	q.op.Locks.Reset()
 	q.op.Locks.Child(f, m, b, false)
-	if m == ldlm.EX && b&ldlm.Update != 0 && !q.op.Locks.Try(q.ctx()) && q.op.Txn.Get(f, &q.child) == nil {
-		q.op.Deps.Foresee(q.child.Own)
+	if m == ldlm.EX && b&ldlm.Update != 0 && !q.op.Locks.Try(q.ctx()) {
+		switch err := q.op.Txn.Get(f, &q.child); {
+		case err == nil:
+			q.op.Deps.Foresee(q.child.Own)
+		case isHeld(err): // The holder's batches would queue behind this request.
+			return err
+		}
 	}
 	return q.lockNamed(f)
 }

@@ -113,6 +113,9 @@ func (d *Dependencies) Behind(s record.Stamp) {
 	}
 }
 
+// RestsOnUncommitted reports whether a change that Behind has noted is still not on disk.
+func (d *Dependencies) RestsOnUncommitted() bool { return d.beyond > d.sharing.dev.Committed() }
+
 // uncommittedOfOther reports whether s is another client's change that is not on disk.
 func (d *Dependencies) uncommittedOfOther(s record.Stamp) bool {
 	return s.Client != d.client && s.Transno > d.sharing.dev.Committed()
