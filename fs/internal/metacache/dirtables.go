@@ -143,6 +143,10 @@ func (p *DirTables) enter(before *dirTable, dir fid.FID, transno wire.Transno, c
 	for _, e := range changes {
 		t.change(e)
 	}
+	if t.bytes > p.limit.Load()/2 {
+		p.dropLocked(t)
+		return
+	}
 	p.usedLocked(t)
 }
 
