@@ -163,5 +163,6 @@ func (f *FS) lookup(ctx context.Context, who *mdc.Caller, parent uint64, name st
 		case k != status.NotExist && k != status.Stale || try == aheadTries:
 			return nil // What the kernel asks next will say why.
 		}
+		f.c.Outdate(gone) // The cache has the old name until this mount's own rename or unlink has its reply.
 	}
 }

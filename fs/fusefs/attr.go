@@ -202,6 +202,9 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string, des
 		// The kernel would cache it: not if its ACLs are dropped while it waits for the answer.
 		f.cache.Attrs.Invalidate(h.NodeId)
 	}
+	if name == attr.XattrACLAccess && status.Of(err) == status.Stale { // It may be the permission check of an open.
+		f.ahead.ask(h.Pid)
+	}
 	return f.fit(b, dest, f.xattrCode("getxattr", h.NodeId, err))
 }
 
