@@ -120,11 +120,11 @@ func (t *dirLeases) removeLocked(slot uint32) {
 	if m.lease.count == 0 {
 		t.c.Release(m.lease.own, 0)
 	}
-	t.restLocked(slot)
+	t.afterUnpinLocked(slot)
 }
 
-// restLocked takes the next step for a member that may have lost its last pin.
-func (t *dirLeases) restLocked(slot uint32) {
+// afterUnpinLocked has an unwanted member revoked, and frees the slot of one that is gone, unless it is still pinned.
+func (t *dirLeases) afterUnpinLocked(slot uint32) {
 	switch m := &t.slots[slot]; {
 	case m.pins > 0:
 	case m.state == memberUnwanted:
@@ -165,7 +165,7 @@ func (t *dirLeases) unpin(h ldlm.Handle) (lease ldlm.Handle) {
 	slot := uint32(h &^ memberShard)
 	lease = t.slots[slot].lease.own
 	t.slots[slot].pins--
-	t.restLocked(slot)
+	t.afterUnpinLocked(slot)
 	return lease
 }
 
@@ -226,7 +226,7 @@ func (t *dirLeases) revokeLocked(ctx context.Context, slot uint32, j job) {
 		t.removeLocked(slot)
 	}
 	t.slots[slot].pins--
-	t.restLocked(slot)
+	t.afterUnpinLocked(slot)
 }
 
 // ReleaseLeased is Release for an inode that a directory lease may cover.

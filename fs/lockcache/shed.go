@@ -81,7 +81,8 @@ func (c *Cache) shedLocks(part Part, fx *ldlm.Effects) {
 	}
 }
 
-// shedLease gives back bits of a lease. The DOM locks of its files go with their names, without which the Owner could not tell their directory.
+// shedLease gives back bits of a lease. With all bits it gives back the DOM locks of its files too: the Owner forgets those
+// files, so each lock would else cost a recall.
 func (c *Cache) shedLease(lease Part, members []uint64, fx *ldlm.Effects) {
 	c.shedLocks(lease, fx)
 	if lease.Bits != ldlm.Full {

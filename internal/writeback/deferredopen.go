@@ -194,8 +194,8 @@ func (f *deferredOpen) makeOrdinary(ctx context.Context) (*client.Handle, error)
 	return f.handle, nil
 }
 
-// handOverLocked gives the open a handle of package client. It gives the mutex up meanwhile.
-func (f *deferredOpen) handOverLocked() {
+// becomeOrdinaryLocked gives the open a handle of package client. It gives the mutex up meanwhile.
+func (f *deferredOpen) becomeOrdinaryLocked() {
 	c := f.c
 	defer f.leaveLocked()
 	h := f.unnamed

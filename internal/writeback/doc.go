@@ -9,7 +9,7 @@
 //     or with one of any sequence on which the mount has an exclusive lease (exclusive.go).
 //   - change: a deferred operation. The log has those that the MDT has not acknowledged. An inode without any is clean.
 //   - terms: the MDT's permission to defer changes of one owner's inodes, with the layout of new files. Every recall ends all terms.
-//   - release: to hand a held inode to package client for good. That happens on a recall, before an operation that cannot be deferred, and for room.
+//   - release: to hand a held inode to package client. That happens on a recall, before an operation that cannot be deferred, and for room.
 //   - large file: a held file that has outgrown the cache. The MDT has its inode without a name, and package client has its bytes (large.go).
 //   - void: of the changes of an inode that is created and removed within one batch. The MDT stores nothing of them.
 //

@@ -30,7 +30,7 @@ type leaseWishes struct {
 		dir, creates uint64
 		asked        time.Time
 	}
-	// renaming counts the renames under way, and renames all that have begun. The kernel does not lock a directory that keeps its parent.
+	// renaming counts the renames under way, and renames their beginnings and ends. A directory can be renamed within its parent during a create in it.
 	renaming, renames int
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 )
 
-// This file has directories of large files do without deferred creates under Options.UntilClose. A deferred file that outgrows the
+// This file stops deferring creates under Options.UntilClose while a directory gets large files. A deferred file that outgrows the
 // MDT takes a batch and an open, where one create would do.
 
 // outgrownInARow is after how many such files the next create is an ordinary one.

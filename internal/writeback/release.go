@@ -38,21 +38,21 @@ func (c *Cache) startReleaseLocked(inodes ...*inode) {
 			return
 		}
 		for _, n := range leaving {
-			c.handOverLocked(n)
+			c.endReleaseLocked(n)
 			c.leaving--
 			c.progress.Broadcast()
 		}
 	})
 }
 
-// handOverLocked ends the release of a clean inode. It gives the mutex up meanwhile.
-func (c *Cache) handOverLocked(n *inode) {
+// endReleaseLocked ends the release of a clean inode. It gives the mutex up meanwhile.
+func (c *Cache) endReleaseLocked(n *inode) {
 	c.takeBackLocked(n)
 	c.o.Client.Outdate(n.attr.FID)
 	n.state = opening
 	opens := slices.Clone(n.files)
 	for len(n.files) > 0 {
-		n.files[0].handOverLocked()
+		n.files[0].becomeOrdinaryLocked()
 	}
 	c.tree.drop(n)
 	for _, f := range opens {

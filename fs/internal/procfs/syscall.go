@@ -19,9 +19,10 @@ type SystemCall struct {
 	// Compat says that its stack lies below 4 GiB: most likely a 32-bit program has made it, whose calls have other numbers.
 	Compat bool
 	// Running says that the thread has not gone to sleep, so its call cannot be read yet.
-	Running bool
+	Running       bool
+	ThirdArgument uint64
 	// LastArgument is the sixth one.
-	ThirdArgument, LastArgument uint64
+	LastArgument uint64
 }
 
 // CallOf is the call of a thread. known is false for a thread that this process may not look at.
