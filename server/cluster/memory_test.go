@@ -312,7 +312,7 @@ func TestBytesPerObject(t *testing.T) {
 	}
 	const n = 40_000
 	s := newTree(t, n)
-	for name, memory := range map[string]uint64{"room": 0, "limit": budgetPart * (16 << 20)} {
+	for name, memory := range map[string]uint64{"room": 0, "limit": budgetPart * (16 << 20), "too small for leases": budgetPart * (12 << 20)} {
 		t.Run(name, func(t *testing.T) {
 			budget := client.NewBudget(memory)
 			m := s.mount(budget)
@@ -331,7 +331,7 @@ func TestBytesPerObject(t *testing.T) {
 			if table.Entries < want*9/10 || table.Entries > want+10 {
 				t.Fatalf("%d objects are cached, want %d", table.Entries, want)
 			}
-			if table.Bytes != table.Entries*perObject || got < perObject*8/10 || got > perObject*11/10 {
+			if counted := table.Bytes / table.Entries; counted > perObject || got < counted*8/10 || got > counted*11/10 {
 				t.Errorf("the table counts %d bytes each, the heap %d", table.Bytes/table.Entries, got)
 			}
 		})

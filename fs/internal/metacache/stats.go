@@ -14,6 +14,8 @@ const (
 	// TestBytesPerObject in server/cluster measures 1,120 to 1,250 while the tables grow, and 1,270 to 1,340 at the limit.
 	// This is the upper end, because it serves as a limit.
 	InodeBytes = 1344
+	// leasedInodeBytes is the same for a file that a directory lease covers. The limit does not rely on it, since the file may get a lock.
+	leasedInodeBytes = 640
 	// nameBytes is what an entry of the table of names costs. The name itself is counted with its inode.
 	nameBytes = 24
 )
@@ -28,7 +30,11 @@ func (c *Cache) Register(reg *stats.Registry, at string, describeLimit func(*sta
 		describe(s, c.inodes.byIno)
 		s.Hits, s.Misses = c.hits.Load(), c.misses.Load()
 		s.Created, s.Evictions = c.inodes.created.Load(), c.inodes.dropped.Load()
-		s.Bytes = s.Entries * InodeBytes
+		var leased int64
+		for _, mdt := range c.mdts.All() {
+			leased += mdt.Locks.LeasedFiles()
+		}
+		s.Bytes = s.Entries*InodeBytes - min(leased, s.Entries)*(InodeBytes-leasedInodeBytes)
 		describeLimit(s)
 	})
 	reg.Table(at+"entries", "Names that lead to inodes known under locks.", func(s *stats.TableStats) {
