@@ -40,7 +40,7 @@ func vanished(batch []*change) map[*inode]bool {
 // encoder makes requests of batches, and uses their memory again.
 type encoder struct {
 	request wirepb.BatchRequest
-	changes [wire.BatchChangesMax]wirepb.Change
+	changes []wirepb.Change
 	origins []origin // of request.Callers
 	gone    map[*inode]bool
 	// firstCaller is the memory of request.Callers[0].
@@ -50,6 +50,9 @@ type encoder struct {
 func (e *encoder) encode(batch []*change) *wirepb.BatchRequest {
 	q := &e.request
 	q.Callers, q.Layouts, q.Changes, e.origins, e.gone = q.Callers[:0], q.Layouts[:0], q.Changes[:0], e.origins[:0], vanished(batch)
+	if len(e.changes) < len(batch) {
+		e.changes = make([]wirepb.Change, min(2*len(batch), wire.BatchChangesMax))
+	}
 	for i, c := range batch {
 		m := &e.changes[i]
 		*m = wirepb.Change{Kind: uint32(c.kind), Caller: e.caller(c), TimeNs: c.time.UnixNano(), Dir: e.number(c.dir), ToDir: e.number(c.toDir),

@@ -65,7 +65,8 @@ func (c *change) size() int {
 
 // log is a ring of changes, numbered from 1. Those up to acked are stored or lost, and those up to sent are on their way.
 type log struct {
-	ring              [wire.AllowanceInodes]change
+	// ring is nil until the first change, so that an idle mount stays small.
+	ring              *[wire.AllowanceInodes]change
 	acked, sent, last uint64
 	// demanded is the newest change that somebody waits for, discarded the newest that must not be sent.
 	demanded, discarded uint64
@@ -93,6 +94,9 @@ func (l *log) full() bool { return l.len() == len(l.ring) || l.weight+weightMax 
 func (l *log) fillsBatch() bool { return l.last-l.sent > wire.BatchChangesMax || l.unsent > batchBytes }
 
 func (l *log) add(c *change) {
+	if l.ring == nil {
+		l.ring = new([wire.AllowanceInodes]change)
+	}
 	l.last++
 	*l.at(l.last) = *c
 	l.weight, l.unsent = l.weight+c.weight, l.unsent+c.size()
