@@ -2,6 +2,7 @@ package writeback
 
 import (
 	"bytes"
+	"cmp"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -149,4 +150,16 @@ func (l *log) take(end uint64, batch []*change) []*change {
 		l.unsent -= l.at(l.sent + 1).size()
 	}
 	return batch
+}
+
+// unstored returns the inodes of the first and the last change in the log that alter a name, bytes or attributes, or nil. The loss of
+// an access time, or of an open or close that is only counted, is none that users are told of.
+func (l *log) unstored() (first, last *inode) {
+	for number := max(l.acked, l.discarded) + 1; number <= l.last; number++ {
+		if c := l.at(number); c.kind != wire.ChangeAccess && c.kind != wire.ChangeOpen && c.kind != wire.ChangeClose {
+			first = cmp.Or(first, c.n)
+			last = c.n
+		}
+	}
+	return first, last
 }

@@ -86,3 +86,18 @@ func TestSizeBoundsTheEncoding(t *testing.T) {
 		}
 	}
 }
+
+func TestAccessTimesAreNoLoss(t *testing.T) {
+	var l log
+	read, created := new(inode), new(inode)
+	l.add(&change{kind: wire.ChangeAccess, n: read})
+	l.add(&change{kind: wire.ChangeOpen})
+	if first, _ := l.unstored(); first != nil {
+		t.Error("a file that was only read counts as lost")
+	}
+	l.add(&change{kind: wire.ChangeCreate, n: created})
+	l.add(&change{kind: wire.ChangeAccess, n: read})
+	if first, last := l.unstored(); first != created || last != created {
+		t.Error("another file than the new one counts as lost")
+	}
+}

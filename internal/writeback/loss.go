@@ -90,15 +90,14 @@ func (c *Cache) loseLocked(cause error, stored uint64) {
 	err := status.Errorf(kind, "writeback: deferred changes are lost: %s", cause.Error())
 	// Under UntilClose, a change without a reply is that of a waiting call or of an open file, and no other job gets its error.
 	unreported := !c.o.UntilClose || stored < c.log.acked
-	if c.log.last > max(stored, c.log.discarded) {
+	if first, last := c.log.unstored(); first != nil || c.log.acked > max(stored, c.log.discarded) {
 		c.losses.last = err
 		if unreported {
 			c.losses.count++
 			c.losses.untold = true
 		}
 		c.o.Client.NoteLoss()
-		c.o.Log.Error("deferred changes are lost", "changes", c.log.len(), "first", c.tree.path(c.log.at(c.log.acked+1).n),
-			"last", c.tree.path(c.log.at(c.log.last).n), "err", cause)
+		c.o.Log.Error("deferred changes are lost", "changes", c.log.len(), "first", c.tree.path(first), "last", c.tree.path(last), "err", cause)
 	}
 	c.losses.epoch.Add(1)
 	c.rights.epoch++
