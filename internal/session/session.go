@@ -176,7 +176,9 @@ func (s *Session) newWriteBack() *writeback.Cache {
 	switch {
 	case s.o.ReadOnly, !s.o.WriteBack && !s.o.UntilClose:
 		return nil
-	// An MDS of 0.3.0 would evict a mount that has delegations and is handed back to that release.
+	case !s.o.WriteBack && s.o.RetryLimit != 0: // A batch is never given up, so a call that has timed out would be carried out later.
+		return nil
+		// An MDS of 0.3.0 would evict a mount that has delegations and is handed back to that release.
 	case !s.o.WriteBack && (s.o.Sync || s.o.DirSync || !s.mdt.has(wire.FeatureHandOver)):
 		return nil
 	case s.o.Sync || s.o.DirSync:

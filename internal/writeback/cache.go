@@ -31,7 +31,7 @@ type Options struct {
 	SeqTicket func(seq fid.Seq, older uint64) uint64
 	// UntilClose defers only what is done to an open file, and only until its close. Every other call waits for the MDT's reply.
 	UntilClose bool
-	// Timeout bounds a call's wait for the MDT; 0 is for ever. What has been deferred is never given up.
+	// Timeout bounds a call's wait for the MDT; 0 is for ever. What has been deferred is never given up, so it must be 0 with UntilClose.
 	Timeout time.Duration
 	Log     *slog.Logger
 	// Stats, which may be nil, gets the figures below StatsPrefix.

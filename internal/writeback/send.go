@@ -69,7 +69,7 @@ func (c *Cache) Flush(ctx context.Context) error {
 // flushInlineLocked is flushLocked that sends from the caller's goroutine if no batch is on its way. That saves waking two threads.
 func (c *Cache) flushInlineLocked(ctx context.Context, number uint64) error {
 	l := &c.log
-	if number > l.sent && !c.sender.busy && c.o.Timeout == 0 { // A batch never times out, so only a wait can be bounded.
+	if number > l.sent && !c.sender.busy {
 		l.demanded = max(l.demanded, number)
 		c.sendLocked(ctx)
 		if l.demanded > l.sent {

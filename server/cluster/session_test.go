@@ -10,11 +10,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/internal/session"
 )
@@ -97,4 +100,20 @@ func TestSessionTakesLayoutsAndQuotaAsValues(t *testing.T) {
 	if r := quota.Reports[0]; r.Limits.InodeHard != 7 || r.Inodes != 1 {
 		t.Errorf("the user has %d of %d inodes, want 1 of 7", r.Inodes, r.Limits.InodeHard)
 	}
+}
+
+func TestCallThatTimesOutIsNotCarriedOutLater(t *testing.T) {
+	s := newCluster(t, clusterOptions{})
+	m := &sharer{connect(t, s.mds.Config.Listen, session.Options{UntilClose: true, RetryLimit: time.Second})}
+	defer m.end() // before the second MDS stops
+	dir := m.makeIn(fid.Root, "d", attr.TypeDir)
+	m.makeIn(dir, "f", attr.TypeFile)
+	s.mds.stop()
+	until(t, "the loss of the connection", func() bool { return m.mdt.State() != rpc.StateFull })
+	if err := m.files.Unlink(bg, &root, dir, "f", false); status.Of(err) != status.TimedOut {
+		t.Errorf("an unlink without the MDS gives %v", err)
+	}
+	s.mds.start()
+	until(t, "a sync", func() bool { return m.SyncFS(bg) == nil })
+	must(t, m.files.Lookup(bg, &root, dir, "f", new(attr.Attr)))
 }
