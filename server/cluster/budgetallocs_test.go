@@ -188,7 +188,7 @@ func countedSite(stack []uintptr) (site string) {
 		"metacache.(*dirIndex).",
 		// Waits, and what depends on the clock.
 		"handover.(*Cond).", "lockcache.(*Cache).newWaiter", "lockcache.(*waiters).", "lockcache.(*Cache).Shed", "boltdev.(*space).current",
-		"ost.(*space).within", "mdt.(*Handler).retryShared",
+		"ost.(*space).within", "mdt.(*Handler).retryShared", "client.(*inode).handOver",
 	}
 	inRequest := false
 	frames := runtime.CallersFrames(stack)

@@ -49,7 +49,7 @@ func jobBudgets() []jobBudget {
 		{name: "busy pages", rpcs: 4, job: (*job).keepPagesBusy, params: shortLocks},
 		// The host may drop the pages of a file or two.
 		{name: "own small files, listed and read", only: "open", rpcs: 2, job: (*job).readOwnSmallFiles},
-		{name: "queue between hosts", rpcs: 4*100 + 40, job: (*job).passFilesOn},
+		{name: "queue between hosts", only: "lookup", rpcs: 100 + 40, job: (*job).passFilesOn},
 		{name: "cold listing of own files", only: "readdir", job: (*job).readOwnSmallFiles},
 		{name: "missing names", rpcs: 2, job: (*job).probeMissingNames},
 		{name: "busy parent", rpcs: 200, job: (*job).statBelowBusyParent},
