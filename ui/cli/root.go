@@ -34,10 +34,10 @@ Mount options (-o): ro, rw, flock (default), localflock, noflock, relatime (defa
 nodiratime, user_xattr (default), nouser_xattr, acl (default), noacl, noselinux, fileset=/DIR, uid=N, gid=N, umask=OCTAL,
 allow_other (default), noallow_other, suid, nosuid, dev, nodev, exec, noexec, sync, async, dirsync, idmap, noidmap,
 writeback (creates in new directories are sent in batches; a killed client loses its last second),
-writeback=close (default: a new small file there is sent in one request, for which close waits), nowriteback,
+writeback=close (default: a new small file is sent in one request, for which close waits), nowriteback,
 max_read_ahead_kb=N (how much is read ahead of one open file at most; lower it for random samples from mapped files),
 max_eager_osts=N (with more OSTs than this, 64 by default, the mount connects only to those that it uses),
-io_timeout=DURATION (how long a read or write waits for an OST that is away; 0, the default, waits until it is back).
+io_timeout=DURATION (how long a call waits for a target that is away; 0, the default, waits until it is back).
 Options of mount(8), fstab and systemd (_netdev, nofail, x-...) are accepted and mean nothing here.`
 
 // newRoot makes the command tree.

@@ -15,7 +15,7 @@ func newSync() *cobra.Command {
 		Use:   "sync PATH...",
 		Short: "put all that a mount has written on the servers' disks",
 		Long: `sync does for the mount of each path what sync -f does for a local file system: when it returns, all names and data that
-were written through that mount are on disk. The kernel does not pass sync(2) and syncfs(2) on to a FUSE mount.`,
+were written through that mount are on disk. Most kernels do not pass sync(2) and syncfs(2) on to a FUSE mount.`,
 		Example: "  tar -xf data.tar -C /mnt/strake && lfs sync /mnt/strake",
 	}
 	c.RunE = run(1, -1, func(s *session, args []string) error {
