@@ -3,6 +3,7 @@ package osc
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -260,8 +261,7 @@ func (c *OSC) reconnected(r *wirepb.ConnectReply) {
 	if again {
 		c.starts.Add(1)
 	}
-	l.instance = r.Instance
-	var lost, said []*Object
+	var lost, said, unsynced []*Object
 	for k := l.oldest; k != nil; {
 		next := k.next
 		switch earlier := k.instance != r.Instance; {
@@ -279,19 +279,31 @@ func (c *OSC) reconnected(r *wirepb.ConnectReply) {
 			if n := len(lost); n == 0 || lost[n-1] != k.obj {
 				lost = append(lost, k.obj)
 			}
+			if !l.synced(k) {
+				unsynced = append(unsynced, k.obj)
+			}
 			c.dropLocked(k)
 		}
 		k = next
 	}
+	l.instance = r.Instance // Only now: the marks of syncs are of the start before.
 	c.mu.Unlock()
 	if again {
 		if hot := c.covers.restarted(); len(hot) > 0 && c.o.Replayed != nil {
 			c.o.Replayed(hot)
 		}
 	}
+	c.countLoss(unsynced)
 	c.tell(lost, errNotReplayed)
 	c.replayed(said)
 	c.cache.announce()
+}
+
+// countLoss calls Options.Lost, unless all the objects are mirror copies that were given up.
+func (c *OSC) countLoss(list []*Object) {
+	if c.o.Lost != nil && slices.ContainsFunc(list, func(o *Object) bool { return !o.Excused() }) {
+		c.o.Lost()
+	}
 }
 
 // tell tells the files of objects, once each, that answered data is lost.
@@ -303,9 +315,6 @@ func (c *OSC) tell(list []*Object, err error) {
 		}
 		told[o] = true
 		c.log.Warn("answered data may be lost", "object", o.id, "error", err)
-		if c.o.Lost != nil && !o.Excused() {
-			c.o.Lost()
-		}
 		o.mu.Lock()
 		o.holder.WriteFailed(o.fail("replay", 0, err))
 		o.mu.Unlock()

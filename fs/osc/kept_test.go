@@ -216,3 +216,22 @@ func TestWhatIsKeptAfterAReconnect(t *testing.T) {
 		})
 	}
 }
+
+func TestSyncedWriteIsNoLossOfTheMount(t *testing.T) {
+	for _, synced := range []bool{true, false} {
+		c, o, _ := keeping(t, &numbering{instance: 1, next: 100, committed: 100}, 1<<20)
+		lost := false
+		c.o.Lost = func() { lost = true }
+		through(t, o, 0, 4096)
+		if err := o.Sync(bg); err != nil {
+			t.Fatal(err)
+		}
+		if !synced {
+			through(t, o, 4096, 4096)
+		}
+		c.Connected(&wirepb.ConnectReply{Instance: 2, LastCommitted: 100})
+		if lost == synced {
+			t.Errorf("all writes are synced: %v, and the eviction counts as a loss: %v", synced, lost)
+		}
+	}
+}

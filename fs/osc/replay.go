@@ -161,6 +161,7 @@ func (c *OSC) refuse(list []*kept) {
 		c.dropLocked(k)
 	}
 	c.mu.Unlock()
+	c.countLoss(lost)
 	c.tell(lost, errNotReplayed)
 	c.cache.announce()
 }
