@@ -412,14 +412,12 @@ func resentRequestIsAnsweredAcrossARestart(t *testing.T, m *mounts) {
 // TestNoSpaceIsTold: a full MDT refuses what needs room and lets go what gives some; nothing stops.
 func TestNoSpaceIsTold(t *testing.T) {
 	t.Parallel()
-	m := faulty(t, 2)
+	m := faultyWith(t, 2, "nowriteback") // Write-back ends by the free space, which the fail point leaves alone. fulldisk_test.go fills real disks.
 	dirs := m.folders(t)
 	must(t, touch(dirs[0]+"/old"))
 	m.fail(t, "mds", "no_space", "0", "target:*-MDT0000")
-	is(t, "a mkdir for which the MDT has set room aside", os.Mkdir(dirs[0]+"/promised", 0o755), nil)
 	is(t, "mkdir", os.Mkdir(dirs[0]+"/d", 0o755), unix.ENOSPC)
 	is(t, "create", exclusive(dirs[1]+"/f"), unix.ENOSPC)
-	must(t, nlink(dirs[1]+"/promised", 2))
 	is(t, "unlink", os.Remove(dirs[1]+"/old"), nil)
 	m.fail(t, "mds", "0", "0", "always")
 	must(t, os.Mkdir(dirs[0]+"/d", 0o755))
