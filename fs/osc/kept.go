@@ -3,7 +3,6 @@ package osc
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -299,10 +298,14 @@ func (c *OSC) reconnected(r *wirepb.ConnectReply) {
 	c.cache.announce()
 }
 
-// countLoss calls Options.Lost, unless all the objects are mirror copies that were given up.
+// countLoss calls Options.Lost once for each of the objects, but not for mirror copies that were given up.
 func (c *OSC) countLoss(list []*Object) {
-	if c.o.Lost != nil && slices.ContainsFunc(list, func(o *Object) bool { return !o.Excused() }) {
-		c.o.Lost()
+	counted := make(map[*Object]bool, len(list))
+	for _, o := range list {
+		if c.o.Lost != nil && !counted[o] && !o.Excused() {
+			c.o.Lost()
+		}
+		counted[o] = true
 	}
 }
 

@@ -412,7 +412,7 @@ func resentRequestIsAnsweredAcrossARestart(t *testing.T, m *mounts) {
 // TestNoSpaceIsTold: a full MDT refuses what needs room and lets go what gives some; nothing stops.
 func TestNoSpaceIsTold(t *testing.T) {
 	t.Parallel()
-	m := faultyWith(t, 2, "nowriteback") // Write-back ends by the free space, which the fail point leaves alone. fulldisk_test.go fills real disks.
+	m := faultyWith(t, 2, "nowriteback") // Write-back ends by the free space, which the fail point leaves alone. The simulation fills disks.
 	dirs := m.folders(t)
 	must(t, touch(dirs[0]+"/old"))
 	m.fail(t, "mds", "no_space", "0", "target:*-MDT0000")
