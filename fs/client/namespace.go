@@ -240,6 +240,7 @@ func (c *Client) left(child *attr.Attr) {
 		c.meta.Names.Forget(ino)
 	}
 	if child.Nlink > 0 {
+		c.meta.Opens.Close(child.FID, c.meta.Opens.Take(child.FID)) // A file that has gone to the trash is shown with a link while it is open.
 		return
 	}
 	c.meta.Unlinked(child.FID)

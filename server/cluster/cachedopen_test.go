@@ -196,3 +196,16 @@ func TestCachedOpenLimit(t *testing.T) {
 		})
 	}
 }
+
+// TestTrashEndsACachedOpenWithoutAName: the request cannot take the handle along, since the mount has not looked the name up.
+func TestTrashEndsACachedOpenWithoutAName(t *testing.T) {
+	s := newCluster(t, clusterOptions{})
+	must(t, statsEntry(t, s.stats, "mdt.*.trash_enabled").Set("1"))
+	f, m := s.sharer(t).publish("f", 1, 10)[0], s.sharer(t)
+	m.open(f.fid, syscall.O_RDONLY).Release()
+	if n := m.figure("cached_opens"); n != 1 {
+		t.Fatalf("%d opens are cached", n)
+	}
+	m.remove(f)
+	until(t, "the close", func() bool { return s.openFiles() == 0 })
+}

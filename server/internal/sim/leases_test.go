@@ -45,6 +45,7 @@ func (r *run) beginSmallFile(m *mount, dir string) (string, openFile) {
 	f, err := m.create(i.Owner, at, i.Mode, nil)
 	r.succeed("create", err)
 	i.File = &model.File{ID: f.FID().String()}
+	r.note("  it is %s", i.ID)
 	r.model.Create(at, i)
 	r.extendSmallFile(at, f)
 	return at, f
