@@ -201,7 +201,12 @@ func TestCachedOpenLimit(t *testing.T) {
 func TestTrashEndsACachedOpenWithoutAName(t *testing.T) {
 	s := newCluster(t, clusterOptions{})
 	must(t, statsEntry(t, s.stats, "mdt.*.trash_enabled").Set("1"))
-	f, m := s.sharer(t).publish("f", 1, 10)[0], s.sharer(t)
+	owner, m := s.sharer(t), s.sharer(t)
+	f := owner.publish("f", 1, 10)[0]
+	// The lookup of another name brings the lock without which no open is cached.
+	must(t, owner.Link(bg, &root, f.fid, fid.Root, "second", new(attr.Attr)))
+	must(t, m.Lookup(bg, &root, fid.Root, "second", new(attr.Attr)))
+	must(t, m.Unlink(bg, &root, fid.Root, "second", false))
 	m.open(f.fid, syscall.O_RDONLY).Release()
 	if n := m.figure("cached_opens"); n != 1 {
 		t.Fatalf("%d opens are cached", n)
