@@ -23,6 +23,13 @@ import (
 // memberShard is a shard number that no mirror has. With a slot's index it makes the handle of a pinned member.
 const memberShard = ldlm.Handle(0xfd) << 56
 
+// A lease goes back once its recalls have cost as much as listing its files again: splitsMin of them, and one for each filesPerSplit files.
+// The Owner may give it up sooner, but only if it caches their names.
+const (
+	splitsMin     = 8
+	filesPerSplit = 32
+)
+
 // dirLease is the Data of a lease's lock. Its handles are set before it is in the table.
 type dirLease struct {
 	res         ldlm.ResID
@@ -30,6 +37,8 @@ type dirLease struct {
 	// inos has all that were ever members, and count how many still are. guarded by dirLeases.mu
 	inos  []uint64
 	count int
+	// splits counts the members that were recalled. guarded by dirLeases.mu
+	splits int
 }
 
 // member is one file of a lease. It is guarded by dirLeases.mu.
@@ -190,6 +199,10 @@ func (t *dirLeases) split(lock wire.AST, from ldlm.Split) ldlm.Handle {
 	// A member that is on its way out must not live on in the bits that nobody has asked for.
 	c.ns.Settle(own, &ldlm.Answer{Remote: lock.Remote, Desc: ldlm.Desc{Mode: ldlm.PR, Bits: from.Bits}, Blocked: m.state != memberHeld})
 	m.split = own
+	m.lease.splits++
+	if m.lease.splits == splitsMin+len(m.lease.inos)/filesPerSplit {
+		c.Release(m.lease.own, 0)
+	}
 	t.removeLocked(slot)
 	return own
 }

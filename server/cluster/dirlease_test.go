@@ -179,3 +179,26 @@ func TestExclusiveLease(t *testing.T) {
 		})
 	}
 }
+
+// TestLeaseOfUncachedFilesGoesBack: a mount caches nothing under the lease of files that write-back holds, so it sees no series in their recalls.
+func TestLeaseOfUncachedFilesGoesBack(t *testing.T) {
+	const files = 200
+	s := newCluster(t, clusterOptions{})
+	other, m := s.sharer(t), &sharer{connect(t, s.mds.Config.Listen, session.Options{UntilClose: true})}
+	dir := m.makeIn(fid.Root, "d", attr.TypeDir)
+	for n := range files {
+		m.makeIn(dir, fmt.Sprint(n), attr.TypeFile)
+	}
+	m.Outdate(dir) // The listing asks the MDT.
+	d, err := m.files.OpenDir(bg, &root, dir, syscall.O_NOATIME)
+	must(t, err)
+	must(t, d.Read(bg, 0, true, func(*mdc.Dirent, bool) bool { return true }))
+	d.Release()
+	if n := s.mdtLockFigure("leased_files"); n != files {
+		t.Fatalf("%d files are leased", n)
+	}
+	for n := range files / 10 {
+		must(t, other.Unlink(bg, &root, dir, fmt.Sprint(n), false))
+	}
+	until(t, "the end of the lease", func() bool { return s.mdtLockFigure("leased_files") == 0 })
+}
