@@ -105,6 +105,23 @@ func (c *Client) TakeBack(f fid.FID, at Entry, told Told) {
 	}
 }
 
+// NameDropper is a Kernel that drops many names faster than one by one.
+type NameDropper interface {
+	// TryDropNames is DropEntries for names of one directory, where names[i] leads to children[i]. It reports false if some may be left.
+	// It may go on reading names after it has returned.
+	TryDropNames(dir fid.FID, names []string, children []fid.FID) bool
+}
+
+// TryDropNames calls the kernel's NameDropper. After false, each name needs a TakeBack.
+func (c *Client) TryDropNames(dir fid.FID, names []string, children []fid.FID) bool {
+	k := c.kernel.Load()
+	if k == nil {
+		return false
+	}
+	dropper, ok := k.Kernel.(NameDropper)
+	return ok && dropper.TryDropNames(dir, names, children)
+}
+
 // Follow has the kernel's entry of a directory follow renames by other clients, for which it fetches the name's lock. It does not wait.
 func (c *Client) Follow(dir fid.FID, at Entry) {
 	c.retire.aside(func() {

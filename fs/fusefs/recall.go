@@ -12,6 +12,7 @@ import (
 // The client finds these by type assertions, so a wrong signature would only turn the feature off.
 var (
 	_ client.Mover         = (*FS)(nil)
+	_ client.NameDropper   = (*FS)(nil)
 	_ client.WritePauser   = (*FS)(nil)
 	_ client.ProcessViewer = (*FS)(nil)
 )
@@ -27,6 +28,11 @@ func (f *FS) DropEntries(child fid.FID, names []client.Entry, believed bool) {
 	for _, e := range names {
 		f.cache.Names.Drop(e.Parent, e.Name, child)
 	}
+}
+
+// TryDropNames implements client.NameDropper.
+func (f *FS) TryDropNames(dir fid.FID, names []string, children []fid.FID) bool {
+	return f.cache.Names.TryDropMany(dir, names, children)
 }
 
 // DropListing makes the kernel ask for the entries of a directory again.

@@ -17,6 +17,9 @@ import (
 // recallSlice is after how long a recall is told that it needs more time. It is well below any lock timeout.
 const recallSlice = 400 * time.Millisecond
 
+// releasePart is how many inodes are released before the calls that wait for them are woken.
+const releasePart = 128
+
 // startReleaseLocked begins the release of those inodes that are still held. It runs apart from the call that needs it, whose caller may be killed.
 func (c *Cache) startReleaseLocked(inodes ...*inode) {
 	var leaving []*inode
@@ -37,12 +40,42 @@ func (c *Cache) startReleaseLocked(inodes ...*inode) {
 		if c.waitLocked(c.life, func() bool { return c.log.acked >= newest }) != nil {
 			return
 		}
-		for _, n := range leaving {
-			c.endReleaseLocked(n)
-			c.leaving--
+		for part := range slices.Chunk(leaving, releasePart) {
+			c.dropNamesLocked(part)
+			for _, n := range part {
+				c.endReleaseLocked(n)
+				c.leaving--
+			}
 			c.progress.Broadcast()
 		}
 	})
+}
+
+// dropNamesLocked tries to take the names of inodes that are being released back from the kernel, directory by directory. That leaves less
+// for takeBackLocked. It gives the mutex up meanwhile.
+func (c *Cache) dropNamesLocked(leaving []*inode) {
+	if len(leaving) < 2 {
+		return
+	}
+	byDir := map[uint64][]*inode{}
+	for _, n := range leaving {
+		if n.toldName && n.renamedFrom == nil {
+			byDir[n.at.dir] = append(byDir[n.at.dir], n)
+		}
+	}
+	for dir, inodes := range byDir {
+		names, children := make([]string, len(inodes)), make([]fid.FID, len(inodes))
+		for i, n := range inodes {
+			names[i] = n.at.name
+			children[i] = n.attr.FID
+		}
+		c.mu.Unlock()
+		dropped := c.o.Client.TryDropNames(fid.FromIno(dir), names, children)
+		c.mu.Lock()
+		for _, n := range inodes {
+			n.toldName = !dropped
+		}
+	}
 }
 
 // endReleaseLocked ends the release of a clean inode. It gives the mutex up meanwhile.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 
@@ -130,6 +131,35 @@ func (n *Names) Drop(parent fid.FID, name string, child fid.FID) {
 	}
 }
 
+// TryDropMany is Drop for names of one directory, where names[i] leads to children[i]. It changes goroutines once, and Drop does so for each name.
+// If it reports false, each name still needs a Drop.
+func (n *Names) TryDropMany(parent fid.FID, names []string, children []fid.FID) bool {
+	dir := n.Node(parent)
+	if !n.features.has(featureExpireOnly) || n.isBusy(dir) {
+		return false
+	}
+	n.replies.await(n.proc, func(r pendingReply) bool {
+		if r.listing {
+			return r.node == dir
+		}
+		return slices.ContainsFunc(children, func(child fid.FID) bool { return n.Node(child) == r.node })
+	})
+	done, err := n.notified(notifyWait, n.watch(dir), func() error {
+		for _, name := range names {
+			if err := n.conn.dropEntry(dirName{dir, name}, expireOnly); !n.isExpired(err) {
+				return err
+			}
+		}
+		return nil
+	})
+	return done && err == nil
+}
+
+// isExpired judges the result of a notification. A name that the kernel lacks may have been renamed by this mount, which keeps its timeout.
+func (n *Names) isExpired(err error) bool {
+	return err == nil || errors.Is(err, unix.ENOENT) && !n.client.Renaming()
+}
+
 // expireByNotification reports whether the kernel has expired a name, or does not have it.
 func (n *Names) expireByNotification(at dirName) bool {
 	if !n.features.has(featureExpireOnly) {
@@ -137,8 +167,7 @@ func (n *Names) expireByNotification(at dirName) bool {
 	}
 	if !n.isBusy(at.parent) {
 		done, err := n.notified(notifyWait, n.watch(at.parent), func() error { return n.conn.dropEntry(at, expireOnly) })
-		// A rename by this mount may have moved the dentry to another name, with its timeout.
-		if done && (err == nil || errors.Is(err, unix.ENOENT) && !n.client.Renaming()) {
+		if done && n.isExpired(err) {
 			return true
 		}
 	}

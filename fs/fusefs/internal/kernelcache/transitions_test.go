@@ -8,6 +8,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -192,5 +193,24 @@ func TestAPageThatIsReadAgainIsNotAwaited(t *testing.T) {
 	want := []extent.Extent{{Start: 100, End: pageSize()}, {Start: 2 * pageSize(), End: 3 * pageSize()}}
 	if got := unread(); !slices.Equal(got, want) {
 		t.Errorf("%v are unread, want %v", got, want)
+	}
+}
+
+func TestManyNamesExpireOnlyAfterTheirReplies(t *testing.T) {
+	k := newFakeKernel(t)
+	lookup := k.send(opLookup, fuse.FUSE_ROOT_ID)
+	k.cache.Names.Reply(&lookup, "f", k.attr())
+	drop := func() bool {
+		return k.cache.Names.TryDropMany(k.cache.Root, []string{"e", "f"}, []fid.FID{{Seq: fid.SeqFirst, OID: 6}, k.file.id})
+	}
+	dropped := startWaiting(t, "the drop of a pending name", func() { drop() })
+	k.expect("the drop of a pending name")
+	k.cache.Replied(&lookup)
+	<-dropped
+	k.expect("the reply", "expire e", "expire f")
+
+	k.block()
+	if drop() {
+		t.Error("names count as expired although their notifications wait")
 	}
 }
