@@ -90,7 +90,7 @@ func (c *Cache) blocking(m *wirepb.BlockingAST, fx *ldlm.Effects) error {
 	}
 	own, remote := about.Own, about.Remote
 	if m.Lease != 0 {
-		if own = c.leases.split(about, ldlm.Split{Lease: ldlm.Handle(m.Lease), Bits: ldlm.Bits(m.LeaseBits)}); own == 0 {
+		if own = c.leases.split(about, ldlm.Split{Lease: ldlm.Handle(m.Lease), Bits: ldlm.Bits(m.LeaseBits)}, recall); own == 0 {
 			return status.BadHandle
 		}
 	} else if own == 0 {

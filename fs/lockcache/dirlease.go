@@ -23,7 +23,7 @@ import (
 // memberShard is a shard number that no mirror has. With a slot's index it makes the handle of a pinned member.
 const memberShard = ldlm.Handle(0xfd) << 56
 
-// A lease goes back once its recalls have cost as much as listing its files again: splitsMin of them, and one for each filesPerSplit files.
+// A lease goes back once recalls of names have cost as much as listing its files again: splitsMin of them, and one for each filesPerSplit files.
 // The Owner may give it up sooner, but only if it caches their names.
 const (
 	splitsMin     = 8
@@ -37,7 +37,7 @@ type dirLease struct {
 	// inos has all that were ever members, and count how many still are. guarded by dirLeases.mu
 	inos  []uint64
 	count int
-	// splits counts the members that were recalled. guarded by dirLeases.mu
+	// splits counts the members whose names were recalled. guarded by dirLeases.mu
 	splits int
 }
 
@@ -179,7 +179,7 @@ func (t *dirLeases) unpin(h ldlm.Handle) (lease ldlm.Handle) {
 }
 
 // split returns the own handle of a lock that the server has split from a lease and recalls. With 0 nothing is cached under it, now or later.
-func (t *dirLeases) split(lock wire.AST, from ldlm.Split) ldlm.Handle {
+func (t *dirLeases) split(lock wire.AST, from ldlm.Split, recall ldlm.Recall) ldlm.Handle {
 	c := t.c
 	c.life.RLock()
 	defer c.life.RUnlock()
@@ -199,12 +199,18 @@ func (t *dirLeases) split(lock wire.AST, from ldlm.Split) ldlm.Handle {
 	// A member that is on its way out must not live on in the bits that nobody has asked for.
 	c.ns.Settle(own, &ldlm.Answer{Remote: lock.Remote, Desc: ldlm.Desc{Mode: ldlm.PR, Bits: from.Bits}, Blocked: m.state != memberHeld})
 	m.split = own
-	m.lease.splits++
-	if m.lease.splits == splitsMin+len(m.lease.inos)/filesPerSplit {
-		c.Release(m.lease.own, 0)
+	if recall.Bits == 0 || recall.Bits&ldlm.Lookup != 0 {
+		t.countLostNameLocked(m.lease)
 	}
 	t.removeLocked(slot)
 	return own
+}
+
+func (t *dirLeases) countLostNameLocked(lease *dirLease) {
+	lease.splits++
+	if lease.splits == splitsMin+len(lease.inos)/filesPerSplit {
+		t.c.GiveUp(append([]Part{{Res: lease.res, Bits: ldlm.Full}}, dataLocksOf(lease.inos)...))
+	}
 }
 
 // revoke does the job of a lease for each of its members.
@@ -230,7 +236,12 @@ func (t *dirLeases) revokeLocked(ctx context.Context, slot uint32, j job) {
 	}
 	j.res = ldlm.InodeRes(fid.FromIno(m.ino))
 	t.mu.Unlock()
-	t.c.revoke(ctx, &j)
+	if j.why == WhyUnused {
+		j.bits &^= t.ownBits(j.res, j.bits)
+	}
+	if j.bits != 0 {
+		t.c.revoke(ctx, &j)
+	}
 	if j.close != 0 { // It is queued before the lease's cancel, so that an unlink seldom finds the file open.
 		t.c.cancels.add(cancelled{res: j.res, close: j.close}, false)
 	}
@@ -240,6 +251,21 @@ func (t *dirLeases) revokeLocked(ctx context.Context, slot uint32, j job) {
 	}
 	t.slots[slot].pins--
 	t.afterUnpinLocked(slot)
+}
+
+// ownBits returns those of some bits that a member has in locks of its own too, as a file does that this client has created.
+// What they cover may stay cached until the revocation of those locks, which cannot have begun.
+func (t *dirLeases) ownBits(res ldlm.ResID, among ldlm.Bits) (own ldlm.Bits) {
+	for bit := ldlm.Lookup; bit < ldlm.DOM; bit <<= 1 {
+		if among&bit == 0 {
+			continue
+		}
+		if lock, found := t.c.ns.Match(&ldlm.Wanted{Res: res, Modes: ldlm.PR, Bits: bit}); found {
+			t.c.Unpin(lock.Handle)
+			own |= bit
+		}
+	}
+	return own
 }
 
 // ReleaseLeased is Release for an inode that a directory lease may cover.

@@ -81,14 +81,22 @@ func (c *Cache) shedLocks(part Part, fx *ldlm.Effects) {
 	}
 }
 
-// shedLease gives back bits of a lease. With all bits it gives back the DOM locks of its files too: the Owner forgets those
-// files, so each lock would else cost a recall.
+// shedLease gives back bits of a lease. With all bits it gives back the DOM locks of its files too.
 func (c *Cache) shedLease(lease Part, members []uint64, fx *ldlm.Effects) {
 	c.shedLocks(lease, fx)
 	if lease.Bits != ldlm.Full {
 		return
 	}
-	for _, ino := range members {
-		c.shedLocks(Part{Res: ldlm.InodeRes(fid.FromIno(ino)), Bits: ldlm.DOM}, fx)
+	for _, part := range dataLocksOf(members) {
+		c.shedLocks(part, fx)
 	}
+}
+
+// dataLocksOf returns the DOM locks of a lease's files. The Owner forgets the files with the lease, so each lock would cost a recall.
+func dataLocksOf(members []uint64) []Part {
+	parts := make([]Part, len(members))
+	for i, ino := range members {
+		parts[i] = Part{Res: ldlm.InodeRes(fid.FromIno(ino)), Bits: ldlm.DOM}
+	}
+	return parts
 }

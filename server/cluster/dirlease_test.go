@@ -202,3 +202,39 @@ func TestLeaseOfUncachedFilesGoesBack(t *testing.T) {
 	}
 	until(t, "the end of the lease", func() bool { return s.mdtLockFigure("leased_files") == 0 })
 }
+
+// TestOwnFilesOutlastTheLease: two mounts fill a directory, and each removes its own files.
+func TestOwnFilesOutlastTheLease(t *testing.T) {
+	const files = 100
+	s := newCluster(t, clusterOptions{})
+	other, m := s.sharer(t), s.sharer(t)
+	dir := m.makeIn(fid.Root, "d", attr.TypeDir)
+	for n := range files {
+		other.makeIn(dir, fmt.Sprint(n), attr.TypeFile)
+	}
+	own, err := m.createIn(dir, "own")
+	must(t, err)
+	own.Close()
+	m.drain()
+	if _, cached := m.CachedName(dir, "own"); !cached {
+		t.Fatal("the create has brought no lock")
+	}
+	d, err := m.files.OpenDir(bg, &root, dir, syscall.O_NOATIME)
+	must(t, err)
+	must(t, d.Read(bg, 0, true, func(*mdc.Dirent, bool) bool { return true }))
+	d.Release()
+	if n := s.mdtLockFigure("leased_files"); n < files {
+		t.Fatalf("%d files are leased", n)
+	}
+	for n := range files / 2 {
+		must(t, other.Unlink(bg, &root, dir, fmt.Sprint(n), false))
+	}
+	until(t, "the end of the lease", func() bool { return s.mdtLockFigure("leased_files") == 0 })
+	if _, cached := m.CachedName(dir, "own"); !cached {
+		t.Error("the name has gone with the lease")
+	}
+	must(t, other.Unlink(bg, &root, dir, "own", false))
+	if _, cached := m.CachedName(dir, "own"); cached {
+		t.Error("the name has outlasted its removal")
+	}
+}
