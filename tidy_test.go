@@ -32,7 +32,7 @@ type place struct {
 var floors = map[string]place{
 	"fs/fid": {floor: 0}, "fs/extent": {floor: 0}, "fs/status": {floor: 0},
 	"fs/attr":  {floor: 0, beside: []string{"fs/fid"}},
-	"fs/stats": {floor: 0, beside: []string{"internal/units"}}, "fs/failpoint": {floor: 0, beside: []string{"fs/stats", "fs/status"}}, "fs/env": {floor: 0}, "fs/wakeup": {floor: 0, beside: []string{"fs/stats"}}, "fs/virtual": {floor: 0, beside: []string{"fs/attr", "fs/fid"}}, "assets": {floor: 0},
+	"fs/stats": {floor: 0, beside: []string{"internal/units"}}, "fs/failpoint": {floor: 0, beside: []string{"fs/stats", "fs/status"}}, "fs/env": {floor: 0}, "fs/wakeup": {floor: 0, beside: []string{"fs/stats", "internal/cadence"}}, "fs/virtual": {floor: 0, beside: []string{"fs/attr", "fs/fid"}}, "assets": {floor: 0},
 	"fs/internal/remover": {floor: 1},
 
 	"fs/internal/procfs": {floor: 0, beside: []string{"internal/handover"}}, "internal/handover": {floor: 0, beside: []string{"fs/wakeup"}},
@@ -42,7 +42,7 @@ var floors = map[string]place{
 	"internal/space": {floor: 0}, "internal/longlock": {floor: 0}, "internal/simnet": {floor: 0}, "internal/simdisk": {floor: 0},
 	// The model shares no code with the product: on floor 0 it can import none.
 	"server/internal/sim/model": {floor: 0}, "server/internal/sim": {floor: 7},
-	"internal/phrase": {floor: 0}, "internal/health": {floor: 5},
+	"internal/phrase": {floor: 0}, "internal/cadence": {floor: 0}, "internal/health": {floor: 5},
 	"internal/admin":      {floor: 0, beside: []string{"fs/fid", "fs/status"}},
 	"internal/atomicfile": {floor: 0}, "internal/disks": {floor: 0, beside: []string{"internal/atomicfile"}},
 	"internal/mountpoint": {floor: 0, beside: []string{"fs/mounttab", "internal/fusermount"}},
@@ -110,7 +110,7 @@ var floors = map[string]place{
 	"fs/fusefs": {floor: 6}, "fs": {floor: 6, beside: []string{"fs/fusefs"}},
 	"server": {floor: 6}, "server/check": {floor: 6},
 
-	"internal/membership": {floor: 0}, "internal/redundancy": {floor: 0, beside: []string{"internal/membership", "internal/phrase"}}, "server/internal/raftlog": {floor: 0}, "server/internal/watchdog": {floor: 0}, "server/internal/pause": {floor: 0}, "server/internal/replica": {floor: 3},
+	"internal/membership": {floor: 0}, "internal/redundancy": {floor: 0, beside: []string{"internal/membership", "internal/phrase"}}, "server/internal/raftlog": {floor: 0}, "server/internal/watchdog": {floor: 0, beside: []string{"internal/cadence"}}, "server/internal/pause": {floor: 0}, "server/internal/replica": {floor: 3},
 
 	"server/forgetfs": {floor: 0}, "fs/mounttab": {floor: 0}, "fs/huge": {floor: 0}, "internal/memlimit": {floor: 0},
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/internal/memlimit"
 )
 
@@ -50,11 +51,9 @@ const memoryEvery = 2 * time.Second
 
 // memoryLoop lets the object caches give memory back while the machine is short of it.
 func (n *Node) memoryLoop() {
-	tick := time.NewTicker(memoryEvery)
-	defer tick.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-cadence.Next(memoryEvery):
 		case <-n.lifetime.ctx.Done():
 			return
 		}

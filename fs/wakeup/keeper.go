@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/cadence"
 )
 
 // Device is the kernel's file for the latency that a process can bear.
@@ -120,28 +121,25 @@ func (k *Keeper) set(text string) error {
 // run looks at the count while that is allowed, and sleeps otherwise.
 func (k *Keeper) run() {
 	defer k.letGo()
-	ticker := time.NewTicker(tick)
-	defer ticker.Stop()
 	for {
 		if k.on.Load() {
-			k.watch(ticker)
+			k.watch()
 		}
 		k.letGo()
-		ticker.Stop()
 		select {
 		case <-k.closed:
 			return
 		case <-k.kick:
-			ticker.Reset(tick)
 		}
 	}
 }
 
 // watch returns when holding is not allowed any more, or is not possible, or with Close.
-func (k *Keeper) watch(ticker *time.Ticker) {
+func (k *Keeper) watch() {
 	var r rate
 	r.begin(time.Now(), k.o.Count())
 	s := cmp.Or(k.o.Spinners, new(Spinners))
+	due := cadence.Pause(tick)
 	for {
 		s.holding.Store(r.hold)
 		select {
@@ -156,9 +154,9 @@ func (k *Keeper) watch(ticker *time.Ticker) {
 			if k.o.Count()-r.count < burstLength/2 { // too few to tell a rate by
 				continue
 			}
-			ticker.Reset(tick)
-		case <-ticker.C:
+		case <-due:
 		}
+		due = cadence.Pause(tick)
 		if !r.step(time.Now(), k.o.Count()) {
 			k.letGo()
 		} else if err := k.take(); err != nil {

@@ -4,7 +4,7 @@ import "time"
 
 const (
 	// tick is the time between two looks at the count. Twice that, at most, a burst goes without.
-	tick = 200 * time.Millisecond
+	tick = 250 * time.Millisecond
 	// holdRate is the rate, in requests a second, from which the latency is held. With fewer a machine sleeps most of the time, and
 	// the power is worth more than a few milliseconds in a second.
 	holdRate = 1000

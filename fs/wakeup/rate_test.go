@@ -13,11 +13,11 @@ func TestRate(t *testing.T) {
 		holds string  // after each tick: x or .
 	}{
 		{"idle", []int64{0, 3, 0}, "..."},
-		{"busy at once", []int64{200, 200}, "xx"},
-		{"just too few", []int64{199, 199, 199}, "..."},
+		{"busy at once", []int64{250, 250}, "xx"},
+		{"just too few", []int64{249, 249, 249}, "..."},
 		{"lets go after three quiet ticks", []int64{5000, 0, 0, 0, 0}, "xxx.."},
 		{"a pause in the middle", []int64{300, 0, 0, 300, 0, 0, 0}, "xxxxxx."},
-		{"between the limits", []int64{150, 200, 150, 150, 150, 150, 150}, ".xxxxxx"},
+		{"between the limits", []int64{150, 250, 150, 150, 150, 150, 150}, ".xxxxxx"},
 		{"counts cleared", []int64{400, -400, 300, 0, 0, 0}, "xxxxx."},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/cadence"
 )
 
 // expiredEach bounds the eviction candidates named by one shard in one tick.
@@ -18,14 +19,12 @@ const expiredEach = 16
 
 // tick looks at deadlines, and now and then at the pool and the memory.
 func (s *Server) tick() {
-	t := time.NewTicker(s.o.Tick)
-	defer t.Stop()
 	var last time.Duration
 	for {
 		select {
 		case <-s.ctx.Done():
 			return
-		case <-t.C:
+		case <-cadence.Next(s.o.Tick):
 		}
 		k := s.takeWork()
 		if !s.wasPaused() {

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/server/internal/incarnation"
 )
 
@@ -45,11 +46,9 @@ func (p *pollState) connected(r *wirepb.ConnectReply) {
 
 // pollLoop polls every server that has several OSTs which are up.
 func (s *Set) pollLoop() {
-	tick := time.NewTicker(s.o.StatfsEvery)
-	defer tick.Stop()
 	for round := 0; ; round++ {
 		select {
-		case <-tick.C:
+		case <-cadence.Next(s.o.StatfsEvery):
 		case <-s.ctx.Done():
 			return
 		}
@@ -139,8 +138,6 @@ func (o *OSP) takeRoutineProof(q *wirepb.ProveRequest, r *wirepb.ProveReply) boo
 
 // awaitStatfs waits until statfsLoop has to send a request, and meanwhile takes in the results of polls. It returns false when the OST's loops end.
 func (o *OSP) awaitStatfs() bool {
-	due := time.NewTicker(o.set.o.StatfsEvery)
-	defer due.Stop()
 	for {
 		select {
 		case r := <-o.poll.replies:
@@ -148,7 +145,7 @@ func (o *OSP) awaitStatfs() bool {
 				return true
 			}
 			o.tell(r)
-		case <-due.C:
+		case <-cadence.Next(o.set.o.StatfsEvery):
 			if !o.poll.space.Load() || !o.reachable() {
 				return true
 			}
@@ -162,11 +159,9 @@ func (o *OSP) awaitStatfs() bool {
 
 // awaitProve waits until proveLoop has to send a request. It returns false when the OST's loops end.
 func (o *OSP) awaitProve() bool {
-	due := time.NewTicker(proveEvery)
-	defer due.Stop()
 	for {
 		select {
-		case <-due.C:
+		case <-cadence.Next(proveEvery):
 			if !o.poll.proof.Load() {
 				return true
 			}

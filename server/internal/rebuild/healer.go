@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/huge"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/internal/handover"
 	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/internal/heal"
@@ -94,7 +95,7 @@ type Healer struct {
 
 const (
 	// busyTick and idleTick are how often the healer looks at its OSTs' states and its waiting jobs.
-	busyTick = 200 * time.Millisecond
+	busyTick = 250 * time.Millisecond
 	idleTick = time.Second
 )
 
@@ -166,7 +167,7 @@ func (h *Healer) Run() {
 		tick := h.reviewDue(v != seen)
 		seen = v
 		select {
-		case <-time.After(tick):
+		case <-cadence.Pause(tick):
 		case <-changed:
 		case <-h.poke:
 		case <-h.ctx.Done():
@@ -200,10 +201,14 @@ func (h *Healer) repeat(signals <-chan struct{}, pause time.Duration, fn func())
 	}
 }
 
-// every calls fn with a pause in between.
-func (h *Healer) every(pause time.Duration, fn func()) {
-	for ; h.ctx.Err() == nil; sleep(h.ctx, pause) {
+// every calls fn about once in a period.
+func (h *Healer) every(period time.Duration, fn func()) {
+	for h.ctx.Err() == nil {
 		fn()
+		select {
+		case <-cadence.Pause(period):
+		case <-h.ctx.Done():
+		}
 	}
 }
 

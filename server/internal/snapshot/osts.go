@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/internal/handover"
 	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/server/internal/history"
@@ -239,8 +240,6 @@ func (s *osts) putConfirmed(tx *store.Tx) {
 // run tells each OST the list when either has changed, until the life ends.
 func (s *osts) run() {
 	defer s.running.Wait()
-	tick := time.NewTicker(followRetry)
-	defer tick.Stop()
 	for s.life.Err() == nil {
 		changed := s.o.OSTs.Changed()
 		_, restored := s.o.OSTs.Restored()
@@ -264,7 +263,7 @@ func (s *osts) run() {
 		case <-changed:
 			_ = sleep(s.life, time.Duration(len(s.o.OSTs.OSTs()))*10*time.Microsecond) // Many OSTs change at once.
 		case <-s.wake:
-		case <-tick.C:
+		case <-cadence.Next(followRetry):
 		case <-s.life.Done():
 		}
 	}

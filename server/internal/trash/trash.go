@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/server/internal/mdd"
@@ -145,12 +146,12 @@ func (t *Trash) NoteInUse(n *record.Inode) bool {
 
 // Run counts the trash, and then purges it by age and for the OSTs every second, until ctx ends.
 func (t *Trash) Run(ctx context.Context) {
-	tick, sweep := time.Tick(time.Second), time.Tick(10*SeriesGap)
+	sweep := time.Tick(10 * SeriesGap)
 	e := env.New()
 	failing := false
 	for {
 		select {
-		case <-tick:
+		case <-cadence.Next(time.Second):
 		case <-sweep:
 			_ = t.SweepMarks(ctx) // Marks only take room, and the next sweep finds them again.
 		case <-ctx.Done():

@@ -19,6 +19,7 @@ const (
 type load struct {
 	statPath atomic.Pointer[string]
 	written  func() int64 // Options.Written
+	stat     *os.File     // of statPath; kept open, since opening it costs more than all else in a step
 	// The counters at the last step.
 	writes, bytes int64
 }
@@ -38,9 +39,14 @@ func (l *load) busy() bool {
 
 func (l *load) counters() (writes, bytes int64) {
 	if path := l.statPath.Load(); path != nil {
-		text, _ := os.ReadFile(*path) // Without the file the scan fails.
+		if l.stat == nil || l.stat.Name() != *path {
+			l.close()
+			l.stat, _ = os.Open(*path)
+		}
+		var text [256]byte
+		n, _ := l.stat.ReadAt(text[:], 0) // Without the file the scan fails.
 		var skip, sectors int64
-		if _, err := fmt.Sscan(string(text), &skip, &skip, &skip, &skip, &writes, &skip, &sectors); err == nil {
+		if _, err := fmt.Sscan(string(text[:n]), &skip, &skip, &skip, &skip, &writes, &skip, &sectors); err == nil {
 			return writes, sectors * 512
 		}
 	}
@@ -49,3 +55,5 @@ func (l *load) counters() (writes, bytes int64) {
 	}
 	return 0, 0
 }
+
+func (l *load) close() { _ = l.stat.Close() } // The methods of a nil file only fail.

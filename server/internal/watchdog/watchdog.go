@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/strakefs/strake/internal/cadence"
 )
 
 // Options of a watchdog. Only Dir is needed. Except for Probe and Present, the functions must not wait.
@@ -120,19 +122,17 @@ func (w *Watchdog) probeLoop() {
 func (w *Watchdog) stepLoop(ctx context.Context) {
 	defer close(w.stepsEnded)
 	defer close(w.start)
+	defer w.load.close()
 	v := verdict{stepwise: w.o.Stepwise}
 	var last result
 	running := false
-	pause := time.NewTimer(w.o.Step) // A ticker would catch up after a stop, before the probe has had its turn.
-	defer pause.Stop()
 	for step := 0; ; step++ {
 		if !running && (step%stepsPerSecond == 0 || v.debt > 0) {
 			running = true
 			w.start <- struct{}{}
 		}
-		pause.Reset(w.o.Step)
 		select {
-		case <-pause.C:
+		case <-cadence.Pause(w.o.Step): // A ticker would catch up after a stop, before the probe has had its turn.
 		case <-ctx.Done():
 			return
 		}
