@@ -138,10 +138,7 @@ func (n *node) lagLocked(id memberID) uint64 {
 }
 
 // soundLocked reports whether another member is there with tables that could serve.
-func (n *node) soundLocked(m member) bool {
-	r := n.reportLocked(m.ID)
-	return m.ID != n.id && n.hearsLocked(m) && !r.Unusable && r.Rebuild == "" && !r.Stopping && r.handicap() < handicapHung
-}
+func (n *node) soundLocked(m member) bool { return n.handicapLocked(m).CanLead() }
 
 // successorLocked is the voter that could take over soonest, or one with the number 0.
 func (n *node) successorLocked() (best member) {
@@ -164,18 +161,14 @@ func (n *node) substituteLocked() member {
 	if m := n.successorLocked(); m.ID != 0 {
 		return m
 	}
-	return n.state.find(func(m member) bool {
-		r := n.reportLocked(m.ID)
-		return m.Voter && m.ID != n.id && n.hearsLocked(m) && !r.Unusable && !r.Stopping && r.handicap() < handicapHung
-	})
+	return n.state.find(func(m member) bool { return m.Voter && n.handicapLocked(m).CanStandIn() })
 }
 
 // successorHasRoom reports whether there is a successor whose disk is not full.
 func (n *node) successorHasRoom() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	to := n.successorLocked()
-	return to.ID != 0 && !n.reportLocked(to.ID).Full
+	return n.handicapLocked(n.successorLocked()).CanCreate()
 }
 
 func (n *node) successor() member {

@@ -10,34 +10,29 @@ import (
 // quickFlush is the longest flush of a disk that is worth a change of leader.
 const quickFlush = 500 * time.Millisecond
 
-// handicap is the worst that speaks against a member as the leader. The lead moves only to a lower one, so it never
-// moves back and forth.
-type handicap int
+// handicap is that of a member that is heard.
+func (r report) handicap() membership.Handicap {
+	return membership.Replica{Stopping: r.Stopping, Disk: r.Disk, Opening: r.Unusable, Rebuild: r.Rebuild, Full: r.Full}.Handicap()
+}
 
-const (
-	handicapNone handicap = iota
-	handicapSlow
-	handicapFull
-	handicapHung
-)
-
-func (r report) handicap() handicap {
-	switch {
-	case r.Disk == membership.DiskHung:
-		return handicapHung
-	case r.Full:
-		return handicapFull
-	case r.Disk == membership.DiskSlow:
-		return handicapSlow
+// handicapLocked is that of a member as this one's successor.
+func (n *node) handicapLocked(m member) membership.Handicap {
+	if m.ID == n.id || !n.hearsLocked(m) {
+		return membership.Absent
 	}
-	return handicapNone
+	return n.reportLocked(m.ID).handicap()
 }
 
 // yieldsTo reports whether a leader's disk is sick, and another's is not. Disks that stall together get their verdicts
 // at slightly different times, so the flushes must differ too.
 func (r report) yieldsTo(other report) bool {
 	sick := r.Disk == membership.DiskHung || (r.Disk == membership.DiskSlow && r.Flush >= quickFlush)
-	return sick && other.Disk == "" && other.Flush < quickFlush && other.handicap() < r.handicap()
+	return sick && other.Disk == "" && other.Flush < quickFlush && other.diskHandicap() < r.diskHandicap()
+}
+
+// diskHandicap leaves out the state of the tables, which changes with each hand-over.
+func (r report) diskHandicap() membership.Handicap {
+	return report{Disk: r.Disk, Full: r.Full}.handicap()
 }
 
 // diskLocked is the watchdog's verdict, and what the log's own writes add to it.
