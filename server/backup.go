@@ -41,7 +41,7 @@ func (n *Node) newBackups() *backups {
 		stats:  n.o.Stats,
 		now:    n.now,
 		diskOf: n.disks.idOf,
-		plan:   schedule{changed: make(chan struct{}, 1), want: n.o.Config.Backups},
+		plan:   schedule{changed: make(chan struct{}, 1), want: n.o.Config.Backups, since: time.Now()},
 	}
 	b.lifetime.begin()
 	return b

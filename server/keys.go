@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/internal/phrase"
 	"github.com/strakefs/strake/server/authority"
@@ -195,14 +196,13 @@ func (t *trust) homeSecret() []byte {
 // followKeys keeps a replica's credential and identity at the stage that the MGS tells, until ctx ends. The secret comes from the
 // replica's own tables, so one that was removed from the group never gets it.
 func (n *Node) followKeys(ctx context.Context) {
-	t, tick := &n.trust, time.NewTicker(time.Second)
-	defer tick.Stop()
+	t := &n.trust
 	for stored := auth.Stage(0); ctx.Err() == nil; {
 		if n.group().Replicated() && min(stored, t.guard.Credential().Stage()) < t.guard.Stage() {
 			stored = max(stored, n.storeSecret(ctx))
 		}
 		select {
-		case <-tick.C:
+		case <-cadence.Next(time.Second):
 		case <-ctx.Done():
 		}
 	}

@@ -29,6 +29,8 @@ type BackupStatus struct {
 	Elsewhere time.Time
 	// Err says why the last scheduled backup has failed.
 	Err error
+	// Scheduled is since when the node follows Schedule.
+	Scheduled time.Time
 }
 
 // BackupStatus answers from memory.
@@ -48,6 +50,7 @@ func (b *backups) status() (s BackupStatus) {
 	defer b.plan.mu.Unlock()
 	if s.Schedule = b.plan.want; s.Schedule.Dir != "" {
 		s.Err = b.plan.err
+		s.Scheduled = b.plan.since
 	}
 	return s
 }

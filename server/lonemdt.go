@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
@@ -54,11 +55,9 @@ func (m *mds) watchLoneDisk() {
 	n := m.n
 	w := watchdog.New(watchdog.Options{Dir: m.dir, Working: m.dev.Working, Present: m.dev.CheckPresent})
 	defer w.Close()
-	tick := time.NewTicker(superviseEvery)
-	defer tick.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-cadence.Next(superviseEvery):
 		case <-m.lifetime.ctx.Done():
 		}
 		disk := w.Status()

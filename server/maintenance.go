@@ -52,6 +52,9 @@ type maintainer struct {
 	window atomic.Pointer[maintenance.Window]
 	opened chan struct{} // capacity 1
 	loaded bool          // guarded by turn
+	// inherited is the window that was open when this replica took the lead. passing says that passLeadOn is at work.
+	inherited atomic.Pointer[maintenance.Window]
+	passing   atomic.Bool
 }
 
 func newMaintainer(m *mds) *maintainer {
@@ -85,6 +88,7 @@ func (k *maintainer) loadOnce() error {
 	if err := json.Unmarshal(text, w); err != nil {
 		return fmt.Errorf("the record of the host in maintenance is damaged, and is ignored: %w", err)
 	}
+	k.inherited.Store(w)
 	k.apply(w)
 	return nil
 }
@@ -126,10 +130,27 @@ func (k *maintainer) expire() {
 		select {
 		case <-look:
 			k.endIfOver(ctx)
+			k.passLeadOn(ctx)
 		case <-k.opened:
 		case <-ctx.Done():
 		}
 	}
+}
+
+// passLeadOn hands the MDT over if a host has won an election during its maintenance: it may be stopped at any time.
+func (k *maintainer) passLeadOn(ctx context.Context) {
+	w := k.window.Load()
+	if w == nil || w != k.inherited.Load() || k.recovering() {
+		return
+	}
+	successor := (&maintenance.Cluster{Group: k.m.n.Replicas()}).Successor(w.Host)
+	if successor == "" || k.passing.Swap(true) {
+		return
+	}
+	go func() { // The hand-over stops the MDT, which waits for the caller.
+		defer k.passing.Store(false)
+		_ = k.m.n.TransferLeader(ctx, successor) // After a failure the next look tries again.
+	}()
 }
 
 func (k *maintainer) endIfOver(ctx context.Context) {

@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/ost"
 	"github.com/strakefs/strake/store"
@@ -163,8 +164,6 @@ func (k *mgsLink) reportSoon() {
 
 // reportLoop tells the MGS how the targets are, and registers them again when the MGS has started anew.
 func (k *mgsLink) reportLoop(life context.Context, r reporter) {
-	tick := time.NewTicker(reportEvery)
-	defer tick.Stop()
 	for {
 		ctx, cancel := context.WithTimeout(life, 3*reportEvery)
 		err := k.mgc.Report(ctx, r.reports())
@@ -184,7 +183,7 @@ func (k *mgsLink) reportLoop(life context.Context, r reporter) {
 			k.n.log.Debug("report to the MGS", "err", err)
 		}
 		select {
-		case <-tick.C:
+		case <-cadence.Next(reportEvery):
 		case <-k.news:
 		case <-life.Done():
 			return

@@ -14,6 +14,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/internal/longlock"
 	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
@@ -180,11 +181,9 @@ func (set *ostSet) startLater(failed *oss) {
 
 // supervise takes an OST offline when it or its disk has failed, and tells of a disk that is sick.
 func (set *ostSet) supervise(o *oss) {
-	tick := time.NewTicker(superviseEvery)
-	defer tick.Stop()
 	for was := watchdog.Sound; ; {
 		select {
-		case <-tick.C:
+		case <-cadence.Next(superviseEvery):
 		case <-o.lifetime.ctx.Done():
 			return
 		}

@@ -27,6 +27,9 @@ func (m *mds) setPermanent(ctx context.Context, s stats.Setting) (any, error) {
 		if r := m.n.o.Stats; err == nil && r != nil {
 			err = r.TryPermanent(s)
 		}
+		if r := m.n.o.Stats; err == nil && r != nil {
+			err = checkParamName(&m.n.o.Config, r, s.Pattern)
+		}
 		if err != nil {
 			return nil, status.Errorf(status.Invalid, "%v; nothing was stored", err)
 		}

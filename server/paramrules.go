@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/limit"
+	"github.com/strakefs/strake/internal/phrase"
 	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/server/config"
@@ -75,7 +77,8 @@ func paramRules(c *config.Config) []paramRule {
 		{"obdfilter.*.degraded", isSwitch},
 		{"obdfilter.*.job_cleanup_interval", between(1, 365*86400)},
 		{"obdfilter.*.max_node_exports", between(2, 65536)},
-		{"obdfilter.*.outdated", func(string) error { return errors.New("it acts once and keeps no value: set it without -P") }},
+		{"obdfilter.*.outdated", actsOnce},
+		{"process.crashes", actsOnce},
 		{"obdfilter.*.{read,write}_cache_max_mb", mebibytes(0, 1<<40)},
 		{"obdfilter.*.recovery_time_{soft,hard}", between(1, 3600)},
 		{"osd-strake.*.quota_slave.enabled", new(quota.Enabled).Set},
@@ -105,6 +108,36 @@ func checkParamRules(c *config.Config, s stats.Setting) error {
 		if err := rule.check(s.Value); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+func actsOnce(string) error { return errors.New("it acts once and keeps no value: set it without -P") }
+
+// checkParamName refuses a mistyped name. One that is unlike any known name passes, since it may be of a newer client, but below mgs
+// this process knows all.
+func checkParamName(c *config.Config, r *stats.Registry, pattern string) error {
+	var known []string
+	for _, rule := range paramRules(c) {
+		known = append(known, rule.form)
+	}
+	_ = r.Walk("", func(e stats.Entry) error { // The visitor returns no error.
+		if e.Kind == stats.KindParam {
+			known = append(known, e.Path)
+		}
+		return nil
+	})
+	exists := func(pattern string) bool {
+		return slices.ContainsFunc(known, func(form string) bool { return stats.CanMatch(pattern, form) })
+	}
+	if strings.HasPrefix(pattern, limit.Prefix) || exists(pattern) {
+		return nil
+	}
+	if meant := phrase.Corrected(pattern, known, exists); meant != "" {
+		return fmt.Errorf("there is no such parameter; the nearest is %s", meant)
+	}
+	if strings.HasPrefix(pattern, "mgs.") {
+		return errors.New("there is no such parameter that can be set: see lctl list_param -RF mgs")
 	}
 	return nil
 }

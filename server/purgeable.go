@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/server/internal/trash"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/osp"
@@ -75,9 +76,9 @@ func (now trashState) shrinkage(earlier trashState) uint64 {
 func (s *trashSurvey) run(ctx context.Context) {
 	var previous, surveyed trashState
 	var surveyedAt, pausedUntil time.Time
-	for tick := time.Tick(time.Second); ; {
+	for {
 		select {
-		case <-tick:
+		case <-cadence.Next(time.Second):
 		case <-ctx.Done():
 			return
 		}

@@ -35,9 +35,10 @@ type schedule struct {
 	elsewhere atomic.Int64  // newest, as last found in a directory that is not on the MDT's file system
 	failures  atomic.Int64
 
-	mu   sync.Mutex
-	want config.Backups // guarded by mu
-	err  error          // of the last try; guarded by mu
+	mu    sync.Mutex
+	want  config.Backups // guarded by mu
+	err   error          // of the last try; guarded by mu
+	since time.Time      // when want was set; guarded by mu
 }
 
 // SetBackups changes the schedule. A backup that is being written ends as it began.
@@ -46,6 +47,9 @@ func (n *Node) SetBackups(b config.Backups) { n.backups.plan.set(b) }
 func (s *schedule) set(b config.Backups) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.want != b {
+		s.since = time.Now()
+	}
 	s.want = b
 	select {
 	case s.changed <- struct{}{}:

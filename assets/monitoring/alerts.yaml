@@ -10,6 +10,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows of something that keeps work from being done"
           description: "Run lctl health there, or open its dashboard: both say what, and what to do."
+      - alert: StrakeProcessDown
+        expr: (up == 0 and on (job, instance) max_over_time(lustre_health_healthy[7d])) or on () absent(lustre_health_healthy)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A process of strake cannot be scraped"
+          description: "Start it, or repair the network to it. No other rule can fire for it meanwhile."
       - alert: StrakeTargetFull
         expr: lustre_available_kilobytes / lustre_capacity_kilobytes < 0.05
         for: 10m
@@ -140,7 +147,7 @@ groups:
         annotations:
           summary: "No failure domain can take the missing copies of {{ $value }} files"
           description: "Start or add an OSS in another failure domain, or make room."
-  # These two rules cover every finding of strake status, backups and certificates included, and are silent about a host in maintenance.
+  # These rules cover every finding of strake status, and the loss of strake itself. They are silent about a host in maintenance.
   # They repeat some of those above: keep this group and StrakeNoLeader, or the first group alone.
   - name: strake-health
     rules:
@@ -158,3 +165,13 @@ groups:
         annotations:
           summary: "{{ $value }} warnings of the kind {{ $labels.kind }}"
           description: "strake status on any server says what is wrong, and what to do."
+      # Only the process that serves the MDT has findings. The first part notices each job of several, and the second lasts beyond a day.
+      - alert: StrakeHealthUnknown
+        expr: >-
+          (count by (job) (max_over_time(strake_health_maintenance[1d])) unless count by (job) (strake_health_maintenance))
+          or on () absent(strake_health_maintenance)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No process of strake reports the health of the file system"
+          description: "The MDT is not served, or Prometheus does not reach its server. No other rule of this group can fire meanwhile."

@@ -3,11 +3,12 @@ import { Dialog, Login, SessionButton } from './components/dialog'
 import { LinkBanner, LinkState } from './components/link'
 import { Mark } from './components/mark'
 import { ThemeButton } from './components/theme-button'
-import { mayRead, paused, session } from './lib/api'
+import { Title } from './components/verdict'
+import { isViewer, mayRead, paused, session } from './lib/api'
 import { listen, live } from './lib/feed'
 import { address, route } from './lib/route'
 import { useStore } from './lib/store'
-import { pages } from './pages'
+import { groups, pages } from './pages'
 
 function onKey(e: KeyboardEvent): void {
   if (e.metaKey || e.ctrlKey !== e.altKey || (e.target as Element).closest('input, select, dialog')) return
@@ -22,7 +23,8 @@ function onKey(e: KeyboardEvent): void {
 function centreTab(): void {
   const middle = (e: Element): number => e.getBoundingClientRect().left + e.clientWidth / 2
   const tab = document.querySelector('.nav [aria-current]')
-  tab?.parentElement!.scrollBy(middle(tab) - middle(tab.parentElement!), 0)
+  const nav = document.querySelector('.nav')!
+  if (tab) nav.scrollBy(middle(tab) - middle(nav), 0)
 }
 
 export function App() {
@@ -55,10 +57,10 @@ export function App() {
             <span class="brand-name">strake</span>
           </a>
           <nav class="nav" aria-label="Pages">
-            {pages.map((p) => (
-              <a href={address(p.route)} aria-current={p === page ? 'page' : undefined}>
-                {p.title}
-              </a>
+            {Object.entries(groups).map(([name, members]) => (
+              <div role="group" aria-label={name}>
+                {members.map((p) => <a href={address(p.route)} aria-current={p === page ? 'page' : undefined}>{p.title}</a>)}
+              </div>
             ))}
           </nav>
           <div class="top-end">
@@ -78,6 +80,8 @@ export function App() {
           <div class="panel gate">
             <Login />
           </div>
+        ) : page.secret && isViewer(who) ? (
+          <Title sub={`It shows ${page.secret}, and ${who!.user} is a viewer.`}>This page is for admins.</Title>
         ) : (
           <page.component />
         )}

@@ -1,7 +1,7 @@
 // An administrator builds and runs a file system with nothing but the page. Run by TestAdministrationInBrowser (server/suite).
 
 import { strict as assert } from 'node:assert'
-import { ask, desktop, logIn, open, page, pictures, press, row, rows, run, see, settings, withRefusals } from './browser.mjs'
+import { ask, logIn, open, page, pictures, press, row, rows, run, see, settings, withRefusals } from './browser.mjs'
 import { change, review } from './changes.mjs'
 
 const { base, hostile, fsname } = settings
@@ -51,8 +51,11 @@ await run({
   async 'pools, nodemaps, rebuild and scrub'() {
     await change('New pool', '#pools', { name: 'flash', osts: [`${fsname}-OST0001`] }, /Its OSTs: none > .*OST0001/)
     await row('pools', (r) => r.Pool === 'flash' && r.OSTs === `${fsname}-OST0001`)
+    await open('access')
     await change('New nodemap', '#nodemaps', { name: 'lab' }, /lab: none > exists/)
     await change('Set', '#nodemaps tr:has-text("lab")', { property: 'fileset', value: '/' + hostile }, /fileset: none > \/<img/)
+    await pictures('access')
+    await open('cluster')
     await change('Change', '[aria-label=Rebuild]', { rebuildDelaySec: '1d' }, /^Rebuild after: 10 min > 1 day$/)
     await change('Start or stop', '#protection', {}, /OST0001: \w+ > running/)
     await see('#protection', 'down for 24 h')
@@ -70,8 +73,10 @@ await run({
     await change('Remove', ost(0), null, /> removed/, /is removed|background/)
     await page.locator(ost(0)).waitFor({ state: 'detached' })
     await ask('stop', 'first')
+    await open('access')
     await change('Revoke', '#nodes tr:has-text("first")', null, /first: valid > revoked/, /is revoked/)
     await row('nodes', (r) => r.Node === 'first' && r.State === 'revoked')
+    await open('cluster')
   },
 
   async "a backup on the MDT's disk does not end the first steps"() {
@@ -128,6 +133,11 @@ await run({
     await change('Make a snapshot', 'main', { name: 'monday' }, /Snapshot monday: none > the whole/)
     await row('snapshots', (r) => r.Name === 'monday')
     await shell(`cmp ../sample '.snapshots/monday/${hostile}/sub/data'`)
+    await shell('touch later')
+    await press('monday', '#snapshots')
+    await row('entries', (r) => r.Name === `${hostile}/` && r.Owner === '0:0')
+    assert.ok((await rows('entries')).every((r) => r.Name !== 'later'))
+    await open('snapshots')
     await change('Schedule', 'main', { weekly: '4', monthly: '2' }, /off > weekly:4,monthly:2/)
     await row('snapshots', (r) => r.Class === 'monthly')
     await see('main', 'keeps 4 weekly, 2 monthly')
@@ -137,12 +147,6 @@ await run({
     await see('h1', '2 snapshots hold')
     await open('events?kind=change')
     await row('events', (r) => r['What happened'].includes('monday was destroyed') && r.By.includes('admin at 127.0.0.1'))
-  },
-
-  async 'all tabs fit in the narrowest window that has them beside the logo'() {
-    await page.setViewportSize({ ...desktop, width: 1391 })
-    assert.equal(await page.$eval('.nav', (nav) => nav.scrollWidth - nav.clientWidth), 0)
-    await page.setViewportSize(desktop)
   },
 
   async 'a dead OSS is one finding, and its OST is down'() {

@@ -5,6 +5,10 @@ import { page, press, rows, see } from './browser.mjs'
 
 /** Opens a change, fills its fields in, and returns the lines of its confirmation as "what: old > new". */
 export async function review(button, within, fields) {
+  const label = `button:text-is(${JSON.stringify(button)})`
+  await page.locator(`${within} ${label}`).first().waitFor({ state: 'attached' })
+  const menu = page.locator(`${within} .menu:has(${label}) summary`)
+  if (await menu.count()) await menu.first().click()
   await press(button, within)
   if (fields) {
     await page.locator('dialog .fields').evaluate((box, values) => {

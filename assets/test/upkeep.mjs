@@ -5,11 +5,11 @@ import { ask, logIn, open, page, pictures, press, row, rows, run, see, settings,
 import { change, review } from './changes.mjs'
 
 const password = ' correct horse '
-const replica = (name) => `.process[data-replica="${name}"]`
+const replica = (name) => `.server[data-replica="${name}"]`
 const rowOf = (id, name) => `#${id} tr:has(:text-is("${name}"))`
 
 async function logInAs(name, url) {
-  await open('cluster', url)
+  await open('access', url)
   await page.getByLabel('Account', { exact: true }).fill(name)
   await logIn(password)
   await see('.session', 'Log out')
@@ -24,7 +24,7 @@ async function inTheBackground(steps) {
 
 await run({
   async 'accounts are made, and are valid on another replica'() {
-    await open('cluster')
+    await open('access')
     await logIn()
     await change('New account', '#accounts', { name: 'ann', role: 'admin', password }, /Account ann: none > admin/)
     await change('New account', '#accounts', { name: 'vic', role: 'viewer', password }, /Account vic: none > viewer/)
@@ -32,6 +32,13 @@ await run({
     await row('accounts', (r) => r.Account === 'vic' && r['Logs in with'] === 'a password or a token')
     await withRefusals(async () => {
       await logInAs('vic', settings.other)
+      for (const [route, table] of [['access', '#accounts'], ['cluster', '.server'], ['alerts', '#alerts'], ['snapshots', '#snapshots']]) {
+        await open(route, settings.other)
+        await see(table)
+        assert.equal(await page.locator('main :is(.menu, button[title]:not(.command), .problem)').count(), 0, route)
+      }
+      await see('h1', 'There are no snapshots.')
+      await open('files', settings.other)
       await see('main', 'is a viewer')
       await press('Log out')
       await logInAs('ann', settings.other)
@@ -40,6 +47,7 @@ await run({
   },
 
   async 'alert destinations are added, tested and removed'() {
+    await open('alerts', settings.other)
     await change('Add a webhook', '#alerts', { name: 'chat', webhook: settings.webhook }, /chat: none > http:\/\/127.0.0.1:\d+\/\.\.\.$/)
     await change('Add a mailbox', '#alerts', { name: 'ops', mail: 'ops@example.org', smtp: settings.smtp }, /ops@example.org/)
     for (const name of ['chat', 'ops']) await change('Test', rowOf('alerts', name), null, /sends one message/, 'has taken')
@@ -47,17 +55,23 @@ await run({
     await change('Remove', rowOf('alerts', 'ops'), null, /ops: exists > none/)
     await until('one destination', async () => (await rows('alerts')).length === 1)
     assert.doesNotMatch(await page.content(), /\/hidden/)
+    await change('New silence', '#silences', { kind: 'target-space', subject: 'oss1' }, /target-space about oss1: none > for 2 h/)
+    await row('silences', (r) => r.Subject === 'oss1' && r.By.startsWith('ann'))
+    await pictures('alerts')
+    await change('End', '#silences', null, /in force > ended/)
+    await open('cluster', settings.other)
   },
 
   async 'a host enters and leaves maintenance, and the lead moves'() {
     await inTheBackground(async () => {
-      assert.match(await review('Maintenance', '#hosts', {}), /cannot be stopped now.*no majority/)
+      assert.match(await review('Maintenance of the whole host', '#hosts', {}), /cannot be stopped now.*no majority/)
       await press('Cancel')
-      await change('Maintenance', '#hosts', { host: 'mds0', forSec: '10m' }, /in service > in maintenance for 10 min.*\n.*leader/)
+      await change('Maintenance', replica('mds0'), { forSec: '10m' }, /the MDT on mds0, strake-OST0000.: in service > in maintenance for 10 min.*\n.*leader/)
       await see('.finding', 'is in maintenance')
-      await see('.finding .command', /^strake maintenance leave --wait mds0$/)
+      await see('.finding .command', /^strake maintenance leave --wait \S+$/)
+      await see(replica('mds0'), 'in maintenance for another')
       await pictures('maintenance')
-      await change('End maintenance', '#hosts', null, /in maintenance > in service/)
+      await change('End maintenance', replica('mds0'), null, /in maintenance > in service/)
       await change('Lead here', replica('mds0'), null, /leader: mds\d > mds0$/)
       await page.locator(`${replica('mds0')} button:text-is("Lead here")`).waitFor({ state: 'detached' })
     })
@@ -95,7 +109,9 @@ await run({
     await see('.arrival', 'has arrived')
     await press('Close')
     await see(`${replica('fourth')} .target[aria-label="strake-OST0005"]`)
+    await open('access', settings.other)
     await change('Revoke', rowOf('tokens', 'fourth'), null, /valid > revoked/)
+    await open('cluster', settings.other)
     await change('Remove replica', replica('fourth'), null, /Replica fourth: \w+ > removed/)
     await page.locator(replica('fourth')).waitFor({ state: 'detached' })
     await open('events', settings.other)

@@ -105,12 +105,15 @@ type ResourceInfo struct {
 	// Conflicts is the decayed count of the last conflict; Contended that the resource is contended now.
 	Conflicts uint32
 	Contended bool
-	// Holders and Waiters are some of them, at most shownLocks each.
+	// Holders and Waiters are some of them, at most shownHolders and shownLocks.
 	Holders, Waiters []LockInfo
 }
 
 // shownLocks bounds the locks listed with a resource: a folder can have a million.
 const shownLocks = 16
+
+// shownHolders is higher, so that the one holder that keeps others waiting can be found.
+const shownHolders = 4096
 
 // Resource returns what is known of a resource.
 func (ns *Namespace) Resource(now time.Duration, id ResID) (ResourceInfo, bool) {
@@ -136,7 +139,7 @@ func (r *resource) info(now time.Duration) ResourceInfo {
 func (r *resource) infoWithLocks(now time.Duration, askers *askerTable) ResourceInfo {
 	i := r.info(now)
 	for m := range r.granted {
-		for l := r.granted[m].head; l != nil && len(i.Holders) < shownLocks; l = l.links[linkQueue].next {
+		for l := r.granted[m].head; l != nil && len(i.Holders) < shownHolders; l = l.links[linkQueue].next {
 			i.Holders = append(i.Holders, l.info(askers))
 		}
 	}

@@ -153,7 +153,7 @@ type QuotaReport struct {
 	Inodes  uint64        `json:"inodes"`
 	Limits  QuotaLimits   `json:"limits"`
 	Targets []QuotaTarget `json:"targets,omitempty"`
-	// Missing says that a target did not answer, so that usage may be too low.
+	// Missing says that a target did not answer, so that usage may be too low or too high.
 	Missing bool `json:"missing,omitempty"`
 	// Qunit is how much a target gets at once, in bytes.
 	Qunit uint64 `json:"qunit,omitempty"`

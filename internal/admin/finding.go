@@ -44,6 +44,18 @@ type Finding struct {
 	Effects []Finding `json:"effects,omitempty"`
 	// Held says that a host in maintenance explains it, so that it is no alert.
 	Held bool `json:"held,omitempty"`
+	// UnknownSinceMs is the Unix time since which nobody can tell whether it still holds, and 0 for a current finding.
+	UnknownSinceMs int64 `json:"unknownSinceMs,omitempty"`
+}
+
+// Unknown stands for findings that may hold, because their facts cannot be read now. An empty Kind or Subject stands for all.
+type Unknown struct {
+	Kind    FindingKind `json:"kind,omitempty"`
+	Subject string      `json:"subject,omitempty"`
+	// SinceMs is the Unix time of the last reading, and 0 if this process has had none.
+	SinceMs int64 `json:"sinceMs,omitempty"`
+	// Except has the subjects that are known all the same.
+	Except []string `json:"except,omitempty"`
 }
 
 // Affected is a target under a finding. Name and Title make a sentence.

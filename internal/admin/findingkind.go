@@ -45,6 +45,7 @@ const (
 	KindRequestStalled FindingKind = "request-stalled"
 	KindLockContention FindingKind = "lock-contention"
 	KindQuota          FindingKind = "quota"
+	KindRateLimit      FindingKind = "rate-limit"
 
 	KindClock            FindingKind = "clock"
 	KindTable            FindingKind = "table"
@@ -53,6 +54,9 @@ const (
 	KindCertificate      FindingKind = "certificate"
 	KindAlertUndelivered FindingKind = "alert-undelivered"
 	KindMaintenance      FindingKind = "maintenance"
+	KindAlertSilenced    FindingKind = "alert-silenced"
+	KindCrashes          FindingKind = "crashes"
+	KindFlapping         FindingKind = "flapping"
 
 	KindSnapshotMissed       FindingKind = "snapshot-missed"
 	KindSnapshotSpace        FindingKind = "snapshot-space"
@@ -69,8 +73,9 @@ func FindingKinds() []FindingKind {
 		KindRecovery, KindRestored,
 		KindFilesLost, KindFilesDamaged, KindFilesDegraded, KindFewDomains, KindOrphans,
 		KindCodeUnfit, KindCodingPaused, KindCodingHeld, KindCodingHurried, KindParityMismatch,
-		KindClient, KindEviction, KindRequestStalled, KindLockContention, KindQuota,
+		KindClient, KindEviction, KindRequestStalled, KindLockContention, KindQuota, KindRateLimit,
 		KindClock, KindTable, KindReportUnreadable, KindBackup, KindCertificate, KindAlertUndelivered, KindMaintenance,
+		KindAlertSilenced, KindCrashes, KindFlapping,
 		KindSnapshotMissed, KindSnapshotSpace, KindSnapshotsUnsupported, KindSnapshotsDamaged,
 	}
 }

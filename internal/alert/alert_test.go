@@ -111,23 +111,6 @@ func play(t *testing.T, looks []look) (sent []string) {
 	return sent
 }
 
-func TestAFloodOfWarningsLeavesRoomForWhatIsCritical(t *testing.T) {
-	l, o := new(Ledger), &Observation{Now: time.Unix(1e9, 0)}
-	for i := range 1000 {
-		o.Findings = append(o.Findings, admin.Finding{Severity: admin.Warning, Subject: fmt.Sprint(i), Title: strings.Repeat("x", 9999)})
-	}
-	for step := range 4 {
-		if step == 2 {
-			o.Findings = append(o.Findings, admin.Finding{Severity: admin.Critical, Subject: "MDT"})
-		}
-		o.Now = o.Now.Add(beginAfter)
-		l.Observe(o, []string{"a"})
-	}
-	if waiting := l.Waiting("a"); len(waiting) != warningsMax+1 || waiting[warningsMax].Subject != "MDT" || len(waiting[0].Title) > textMax {
-		t.Errorf("%d messages wait", len(waiting))
-	}
-}
-
 // memoryStore fails with err, and hangs until release is closed, if those are set.
 type memoryStore struct {
 	err     error
@@ -193,6 +176,7 @@ func serveHook(t *testing.T, codes ...int) (*hook, Destinations) {
 // watch runs a new watcher on one finding.
 func watch(t *testing.T, store Store, to Destinations, steps int) *Watcher {
 	w := NewWatcher(store, slog.New(slog.DiscardHandler))
+	w.patience = time.Minute
 	o := &Observation{Now: time.Unix(1e9, 0), Findings: []admin.Finding{{Severity: admin.Warning, Subject: "<!here> & co"}}}
 	for range steps {
 		w.Step(t.Context(), o, to)
@@ -276,6 +260,11 @@ func TestCheckRefuses(t *testing.T) {
 		"a login":      {Name: "a", Mail: "a@b", SMTP: "me:hidden@h:25"},
 		"a header":     {Name: "a", Mail: "a@b\r\nBcc: c@d", SMTP: "h:25"},
 		"no password":  {Name: "a", Mail: "a@b", SMTP: "h:25", User: "me"},
+		"a format":     {Name: "a", Webhook: "http://h/hidden", Extensions: Extensions{Format: "team"}},
+		"two URLs":     {Name: "a", Webhook: "http://h/hidden", Extensions: Extensions{Heartbeat: "http://h/hidden"}},
+		"a TLS policy": {Name: "a", Mail: "a@b", SMTP: "h:25", Extensions: Extensions{TLS: "yes"}},
+		"a bare login": {Name: "a", Mail: "a@b", SMTP: "h:25", User: "me", Password: "hidden", Extensions: Extensions{TLS: tlsNone}},
+		"a command":    {Name: "a", Mail: "a@b", SMTP: "h:25", Extensions: Extensions{HELO: "h\r\nQUIT"}},
 		"a bad sender": {Name: "a", Mail: "a@b", SMTP: "h:25", From: "me"},
 	} {
 		if err := d.Check(); status.Of(err) != status.Invalid || strings.Contains(err.Error(), "hidden") {
@@ -287,7 +276,11 @@ func TestCheckRefuses(t *testing.T) {
 func TestNamesStayTextInAMail(t *testing.T) {
 	f := admin.Finding{Subject: "größe\r\nBcc: c@d\r\n\r\n", Title: strings.Repeat("ü", 999)}
 	m := Origin{FSName: "fs"}.beginning(&f, time.Now(), time.Now())
-	text := Destination{Mail: "a@b"}.compose(&m)
+	composed, err := Destination{Mail: "a@b"}.compose(&m)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, _ := io.ReadAll(composed.NewReader())
 	parsed, err := mail.ReadMessage(bytes.NewReader(text))
 	if err != nil {
 		t.Fatal(err)

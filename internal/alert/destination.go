@@ -3,19 +3,21 @@ package alert
 import (
 	"cmp"
 	"context"
+	"errors"
+	"maps"
 	"net"
+	"net/http"
 	"net/mail"
 	"net/url"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/strakefs/strake/fs/status"
 )
 
-// Destination is where alerts go: to Webhook, or else to Mail by way of SMTP.
+// Destination is where alerts go: to Webhook, or to Mail by way of SMTP. One with a Heartbeat gets none.
 type Destination struct {
 	Name    string `json:"name"`
 	Webhook string `json:"webhook,omitempty"`
@@ -25,44 +27,90 @@ type Destination struct {
 	From     string `json:"from,omitempty"`
 	User     string `json:"user,omitempty"`
 	Password string `json:"password,omitempty"`
+	// Grouped lets the default body of a webhook have Others. Destinations of release 0.3.0 lack it: their programs read one alert a body.
+	Grouped bool `json:"grouped,omitempty"`
+	Extensions
 }
+
+// Extensions are the fields of a destination that release 0.3.0 does not know.
+type Extensions struct {
+	// Format is the body that a webhook gets: a key of bodies.
+	Format string `json:"format,omitempty"`
+	// Heartbeat is the URL of a dead man's switch.
+	Heartbeat string `json:"heartbeat,omitempty"`
+	// TLS is one of the tls constants, Auth a key of mechanisms, and HELO the name in EHLO.
+	TLS  string `json:"tls,omitempty"`
+	Auth string `json:"auth,omitempty"`
+	HELO string `json:"helo,omitempty"`
+	// With OAuthURL the login is XOAUTH2, with a token from that endpoint. Password is then the secret of OAuthClient.
+	OAuthURL    string `json:"oauthUrl,omitempty"`
+	OAuthClient string `json:"oauthClient,omitempty"`
+	OAuthScope  string `json:"oauthScope,omitempty"`
+}
+
+// IsExtended reports whether release 0.3.0 would misread the destination.
+func (d Destination) IsExtended() bool { return d.Extensions != Extensions{} }
 
 // Listed is a destination without its secrets.
 type Listed struct {
 	Name string `json:"name"`
-	Kind string `json:"kind" enum:"webhook,mail"`
+	Kind string `json:"kind" enum:"webhook,mail,heartbeat"`
 	To   string `json:"to"`
 	// Waiting counts the messages that are not delivered yet, and Problem says why the last try has failed.
 	Waiting int    `json:"waiting"`
 	Problem string `json:"problem,omitempty"`
+	// Refusals are the messages that were set aside, oldest first.
+	Refusals []Refusal `json:"refusals,omitempty"`
 }
 
 const (
 	destinationsMax = 16
 	fieldMax        = 2048
-	// sendTime bounds the delivery of one message.
-	sendTime = 10 * time.Second
 )
 
+// errRefused marks the error of a message that its destination will never take.
+var errRefused = errors.New("refused for good")
+
 var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+
+var validHELO = regexp.MustCompile(`^([A-Za-z0-9.-]+|\[[A-Za-z0-9.:]+\])$`)
 
 func invalid(format string, args ...any) error { return status.Errorf(status.Invalid, format, args...) }
 
 // Check says what is wrong with a destination. It contacts nobody.
 func (d Destination) Check() error {
-	mailFields := d.Mail + d.SMTP + d.From + d.User + d.Password
+	mailFields := d.Mail + d.SMTP + d.From + d.User + d.Password + d.TLS + d.Auth + d.HELO + d.OAuthURL + d.OAuthClient + d.OAuthScope
+	given := slices.DeleteFunc([]string{d.Webhook, d.Heartbeat, mailFields}, func(text string) bool { return text == "" })
 	switch {
 	case !validName.MatchString(d.Name):
 		return invalid("the name of an alert destination has up to 64 letters, digits and . _ -")
-	case len(d.Webhook)+len(mailFields) > fieldMax:
+	case len(given) != 1:
+		return invalid("give either a webhook's URL, or a mail address and an SMTP server, or a heartbeat's URL")
+	case len(given[0]) > fieldMax:
 		return invalid("a destination is described in %d bytes at most", fieldMax)
-	case (d.Webhook == "") == (mailFields == ""):
-		return invalid("give either a webhook's URL, or a mail address and an SMTP server")
-	case d.Webhook == "":
+	case d.Format != "" && d.Webhook == "":
+		return invalid("only a webhook has a format")
+	case mailFields != "":
 		return d.checkMail()
+	case !isURL(given[0]):
+		return invalid("a %s is a URL that begins with http:// or https://, and has a valid host and port", d.Listed().Kind)
 	}
-	if u, err := url.Parse(d.Webhook); err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" {
-		return invalid("a webhook is a URL that begins with http:// or https://")
+	return checkChoice("the format", d.Format, slices.Sorted(maps.Keys(bodies())))
+}
+
+func isURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	_, err = strconv.ParseUint(cmp.Or(u.Port(), "80"), 10, 16)
+	return err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Hostname() != ""
+}
+
+// checkChoice accepts an empty value too.
+func checkChoice(what, value string, choices []string) error {
+	if value != "" && !slices.Contains(choices, value) {
+		return invalid("%s is one of %s; not %.40q", what, strings.Join(choices, ", "), value)
 	}
 	return nil
 }
@@ -78,27 +126,47 @@ func (d Destination) checkMail() error {
 	if err != nil || host == "" || strings.ContainsAny(host, "@/ \r\n") || number == 0 || number > 65535 {
 		return invalid("the SMTP server is written HOST:PORT, such as localhost:25")
 	}
-	if (d.User == "") != (d.Password == "") {
-		return invalid("a login at the SMTP server needs a user and a password")
+	if d.HELO != "" && !validHELO.MatchString(d.HELO) {
+		return invalid("the name in EHLO is a domain name, or an address in brackets")
 	}
-	return nil
+	if err := checkChoice("the TLS policy", d.TLS, []string{tlsAuto, tlsStart, tlsImplicit, tlsNone}); err != nil {
+		return err
+	}
+	return d.checkLogin(host)
 }
 
 func (d Destination) sender() string { return cmp.Or(d.From, d.Mail) }
 
-// Listed returns what may be shown. The path of a webhook is often its secret. Precondition: Check has passed.
+// Listed returns what may be shown.
 func (d Destination) Listed() Listed {
-	if u, err := url.Parse(d.Webhook); err == nil && d.Webhook != "" {
-		return Listed{Name: d.Name, Kind: "webhook", To: u.Scheme + "://" + u.Host + "/..."}
+	switch {
+	case d.Heartbeat != "":
+		return Listed{Name: d.Name, Kind: "heartbeat", To: withoutPath(d.Heartbeat)}
+	case d.Format != "":
+		return Listed{Name: d.Name, Kind: "webhook", To: withoutPath(d.Webhook) + " as " + d.Format}
+	case d.Webhook != "":
+		return Listed{Name: d.Name, Kind: "webhook", To: withoutPath(d.Webhook)}
 	}
 	return Listed{Name: d.Name, Kind: "mail", To: d.Mail + " by way of " + d.SMTP}
 }
 
-// Send delivers one message, or gives up after ten seconds.
+// withoutPath leaves the scheme and host of a URL. The rest is often its secret.
+func withoutPath(text string) string {
+	u, err := url.Parse(text)
+	if err != nil {
+		return "..."
+	}
+	return u.Scheme + "://" + u.Host + "/..."
+}
+
+// Send delivers one message, or calls a heartbeat in its place. A mail may take many minutes, unless ctx ends.
 func (d Destination) Send(ctx context.Context, m *Message) error {
-	ctx, cancel := context.WithTimeout(ctx, sendTime)
-	defer cancel()
-	if d.Webhook != "" {
+	switch {
+	case d.Heartbeat != "":
+		return call(ctx, http.MethodGet, d.Heartbeat, nil)
+	case d.Format == formatSingle, d.Webhook != "" && d.Format == "" && !d.Grouped:
+		return d.postEach(ctx, m)
+	case d.Webhook != "":
 		return d.post(ctx, m)
 	}
 	return d.sendMail(ctx, m)
@@ -138,9 +206,12 @@ func (all Destinations) Remove(name string) (Destinations, error) {
 	return slices.DeleteFunc(slices.Clone(all), func(d Destination) bool { return d.Name == name }), nil
 }
 
+// names has those that get messages.
 func (all Destinations) names() (names []string) {
 	for _, d := range all {
-		names = append(names, d.Name)
+		if d.Heartbeat == "" {
+			names = append(names, d.Name)
+		}
 	}
 	return names
 }

@@ -1,114 +1,150 @@
 package alert
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
-	"mime"
-	"mime/quotedprintable"
 	"net"
-	"net/smtp"
 	"os"
 	"strings"
 	"time"
+
+	"github.com/wneessen/go-mail"
 )
 
-// portOfTLS is where an SMTP server speaks TLS from the first byte (RFC 8314).
-const portOfTLS = "465"
+// The TLS policies. tlsStart and tlsImplicit always check the certificate.
+const (
+	// tlsAuto is tlsImplicit on portOfTLS, and else uses STARTTLS if that works. Without a login it takes any certificate: relays often
+	// sign their own, and encryption without proof is no worse than none (RFC 7435).
+	tlsAuto     = "auto"
+	tlsStart    = "starttls"
+	tlsImplicit = "tls"
+	tlsNone     = "none"
+)
 
-// sendMail uses TLS where the server offers it. Only a login needs a valid certificate: relays often have one that is signed by
-// themselves, and encryption without proof is no worse than none (RFC 7435).
+const (
+	// portOfTLS is where an SMTP server speaks TLS from the first byte (RFC 8314).
+	portOfTLS = "465"
+	// replyTime is the longest wait of RFC 5321, 4.5.3.2, that for the reply to the mail's end. Who gives up earlier sends duplicates.
+	replyTime = 10 * time.Minute
+	quitTime  = time.Second
+)
+
+// errNoSession marks an error from the greeting, TLS or the login.
+var errNoSession = errors.New("no session")
+
 func (d Destination) sendMail(ctx context.Context, m *Message) error {
 	host, port, err := net.SplitHostPort(d.SMTP)
 	if err != nil {
 		return err
 	}
-	raw, err := new(net.Dialer).DialContext(ctx, "tcp", d.SMTP)
+	s := session{Destination: d, host: host, policy: cmp.Or(d.TLS, tlsAuto)}
+	s.verifies = s.policy != tlsAuto || d.User != ""
+	if s.policy == tlsAuto && port == portOfTLS {
+		s.policy = tlsImplicit
+	} else if s.policy == tlsAuto && d.User != "" && !isLocalhost(host) {
+		s.policy = tlsStart
+	}
+	err = s.submit(ctx, m)
+	if errors.Is(err, errNoSession) && s.policy == tlsAuto && d.User == "" && ctx.Err() == nil {
+		s.policy = tlsNone
+		err = s.submit(ctx, m)
+	}
+	return err
+}
+
+// session is how one connection to an SMTP server is made.
+type session struct {
+	Destination
+	host, policy string
+	verifies     bool
+}
+
+// submit connects, and sends one mail.
+func (s *session) submit(ctx context.Context, m *Message) error {
+	composed, err := s.compose(m)
 	if err != nil {
 		return err
 	}
-	defer raw.Close()
-	defer context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Now()) })()
-	conn, config := raw, &tls.Config{ServerName: host, InsecureSkipVerify: d.User == ""}
-	if port == portOfTLS {
-		conn = tls.Client(raw, config)
-	}
-	client, err := smtp.NewClient(conn, host)
+	login, err := s.login(ctx)
 	if err != nil {
-		return fmt.Errorf("the greeting of %s: %w", d.SMTP, err)
+		return err
 	}
-	if err := d.openSession(client, config); err != nil {
-		return fmt.Errorf("%s: %w", d.SMTP, err)
+	// The library would leave the connection open after an error, and would not end a wait when ctx does.
+	conn, err := (&net.Dialer{Timeout: callTime}).DialContext(ctx, "tcp", s.SMTP)
+	if err != nil {
+		return err
 	}
-	if err := d.submit(client, m); err != nil {
-		return fmt.Errorf("%s has not taken the mail: %w", d.SMTP, err)
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	client, err := mail.NewClient(s.host, append(s.options(conn), login...)...)
+	if err != nil {
+		return err
 	}
-	_ = client.Quit() // The server has the mail.
+	smtp, err := client.DialToSMTPClientWithContext(ctx)
+	if err != nil {
+		return fmt.Errorf("%w with %s: %w", errNoSession, s.SMTP, err)
+	}
+	err = client.SendWithSMTPClient(smtp, composed)
+	_ = conn.SetDeadline(time.Now().Add(quitTime))
+	_ = smtp.Quit() // The outcome is known.
+	// A refused sender or recipient is a mistake in the set-up, so the mail is tried again. Only refused content is final.
+	if failed, ok := errors.AsType[*mail.SendError](err); ok && failed.Reason == mail.ErrSMTPDataClose && failed.ErrorCode() >= 500 {
+		return fmt.Errorf("%w by %s: %w", errRefused, s.SMTP, err)
+	}
+	if err != nil {
+		return fmt.Errorf("%s has not taken the mail: %w", s.SMTP, err)
+	}
 	return nil
 }
 
-func (d Destination) openSession(client *smtp.Client, config *tls.Config) error {
-	if name, err := os.Hostname(); err == nil {
-		if err := client.Hello(name); err != nil {
-			return err
-		}
+func (s *session) options(conn net.Conn) []mail.Option {
+	config := &tls.Config{ServerName: s.host, InsecureSkipVerify: !s.verifies}
+	startTLS := mail.NoTLS
+	switch s.policy {
+	case tlsAuto:
+		startTLS = mail.TLSOpportunistic
+	case tlsImplicit:
+		conn = tls.Client(conn, config)
+	case tlsNone:
+	default:
+		startTLS = mail.TLSMandatory
 	}
-	if offered, _ := client.Extension("STARTTLS"); offered {
-		if err := client.StartTLS(config); err != nil {
-			return fmt.Errorf("STARTTLS: %w", err)
-		}
+	hostname, _ := os.Hostname() // Without one, the address is the name.
+	return []mail.Option{
+		mail.WithDialContextFunc(func(context.Context, string, string) (net.Conn, error) { return conn, nil }),
+		mail.WithTLSPolicy(startTLS), mail.WithTLSConfig(config), mail.WithTimeout(replyTime), mail.WithoutNoop(), mail.WithoutRset(),
+		mail.WithHELO(cmp.Or(s.HELO, ownName(hostname, conn.LocalAddr().(*net.TCPAddr).IP))),
 	}
-	if d.User == "" {
-		return nil
-	}
-	// PlainAuth sends no password without TLS, except to localhost.
-	if err := client.Auth(smtp.PlainAuth("", d.User, d.Password, config.ServerName)); err != nil {
-		return fmt.Errorf("login: %w", err)
-	}
-	return nil
 }
 
-func (d Destination) submit(client *smtp.Client, m *Message) error {
-	if err := client.Mail(d.sender()); err != nil {
-		return err
+// ownName is the argument of EHLO: a name with its domain, or else the address (RFC 5321, 4.1.4).
+func ownName(hostname string, address net.IP) string {
+	switch {
+	case strings.Contains(hostname, ".") && validHELO.MatchString(hostname):
+		return hostname
+	case address.To4() != nil:
+		return "[" + address.String() + "]"
 	}
-	if err := client.Rcpt(d.Mail); err != nil {
-		return err
-	}
-	w, err := client.Data()
-	if err != nil {
-		return err
-	}
-	if _, err := w.Write(d.compose(m)); err != nil {
-		return err
-	}
-	return w.Close()
+	return "[IPv6:" + address.String() + "]"
 }
 
-// compose writes a mail of plain text.
-func (d Destination) compose(m *Message) []byte {
-	const subjectMax = 160 // Even fully encoded, the header stays below the 998 bytes of a line.
-	subject := m.Headline()
-	subject = strings.ToValidUTF8(subject[:min(len(subject), subjectMax)], "")
-	subject = strings.ReplaceAll(subject, "=?", "= ?") // A reader would decode what follows.
-	var b bytes.Buffer
-	for _, header := range [][2]string{
-		{"From", "strake <" + d.sender() + ">"},
-		{"To", d.Mail},
-		{"Subject", mime.QEncoding.Encode("utf-8", subject)},
-		{"Date", m.At.Format(time.RFC1123Z)},
-		{"Message-ID", "<" + m.ID + "@strake>"},
-		{"Auto-Submitted", "auto-generated"},
-		{"MIME-Version", "1.0"},
-		{"Content-Type", "text/plain; charset=utf-8"},
-		{"Content-Transfer-Encoding", "quoted-printable"},
-	} {
-		fmt.Fprintf(&b, "%s: %s\r\n", header[0], header[1])
+// compose makes a mail of plain text.
+func (d Destination) compose(m *Message) (*mail.Msg, error) {
+	const subjectMax = 200
+	composed := mail.NewMsg(mail.WithNoDefaultUserAgent())
+	if err := composed.FromFormat("strake", d.sender()); err != nil {
+		return nil, err
 	}
-	b.WriteString("\r\n")
-	body := quotedprintable.NewWriter(&b)
-	_, _ = body.Write([]byte(m.text() + "\n")) // A buffer takes everything.
-	_ = body.Close()
-	return b.Bytes()
+	if err := composed.To(d.Mail); err != nil {
+		return nil, err
+	}
+	composed.Subject(strings.ReplaceAll(cut(m.Headline(), subjectMax), "=?", "= ?")) // A reader would decode what follows.
+	composed.SetDateWithValue(m.At)
+	composed.SetMessageIDWithValue(m.ID + d.sender()[strings.LastIndexByte(d.sender(), '@'):])
+	composed.SetGenHeader("Auto-Submitted", "auto-generated")
+	composed.SetBodyString(mail.TypeTextPlain, m.text()+"\n")
+	return composed, nil
 }

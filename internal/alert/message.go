@@ -3,6 +3,7 @@ package alert
 import (
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,6 +39,19 @@ type Message struct {
 	Subject string `json:"subject"`
 	Title   string `json:"title"`
 	Remedy  string `json:"remedy,omitempty"`
+	// Was is "warning" for an alert that has turned critical.
+	Was string `json:"was,omitempty"`
+	// Others are further alerts of the same kind and event. They have no Others.
+	Others []Message `json:"others,omitempty"`
+}
+
+// alerts returns the message's own alert, and the others.
+func (m *Message) alerts() []Message { return append([]Message{*m}, m.Others...) }
+
+func (m *Message) sharesAlertWith(other Message) bool {
+	return slices.ContainsFunc(m.alerts(), func(a Message) bool {
+		return slices.ContainsFunc(other.alerts(), func(b Message) bool { return a.key() == b.key() })
+	})
 }
 
 // Origin says whose messages they are.
@@ -58,9 +72,12 @@ func severityOf(f *admin.Finding) string {
 }
 
 // clip makes a text one printable line of textMax bytes at most.
-func clip(text string) string {
-	if text = phrase.Printable(text); len(text) > textMax {
-		return strings.ToValidUTF8(text[:textMax-len("...")], "") + "..."
+func clip(text string) string { return cut(phrase.Printable(text), textMax) }
+
+// cut shortens a text to so many bytes.
+func cut(text string, size int) string {
+	if len(text) > size {
+		return strings.ToValidUTF8(text[:size-len("...")], "") + "..."
 	}
 	return text
 }
@@ -88,18 +105,30 @@ func (m *Message) Headline() string {
 	case Test:
 		word = "TEST"
 	}
-	return fmt.Sprintf("[%s] %s: %s %s", m.FSName, word, m.Subject, m.Title)
+	line := fmt.Sprintf("[%s] %s: %s %s", m.FSName, word, m.Subject, m.Title)
+	var others []string
+	for _, other := range m.Others {
+		others = append(others, other.Subject)
+	}
+	if len(others) > 0 {
+		line += "; also " + phrase.Some(2, others)
+	}
+	return line
 }
 
 // text is the message for people.
 func (m *Message) text() string {
 	lines := []string{m.Headline() + "."}
 	if m.Event == Ends {
-		lines = append(lines, fmt.Sprintf("It was last seen at %s.", m.At.Format(time.RFC3339)))
+		lasted := phrase.Age(max(m.At.Sub(m.Since).Milliseconds(), 0))
+		lines = append(lines, fmt.Sprintf("That is how it began. It lasted %s, and was last seen at %s.", lasted, m.At.Format(time.RFC3339)))
 	}
 	if m.Remedy != "" {
 		lines = append(lines, m.Remedy)
 	}
-	lines = append(lines, fmt.Sprintf("Seen by %s since %s.", m.Node, m.Since.Format(time.RFC3339)))
+	lines = append(lines, fmt.Sprintf("Seen by %s since %s, as a finding of the kind %s.", m.Node, m.Since.Format(time.RFC3339), m.Kind))
+	for _, other := range m.Others { // They come last, since chat servers get only the beginning of a long text.
+		lines = append(lines, "- "+other.Subject+" "+other.Title+".")
+	}
 	return strings.Join(lines, "\n")
 }

@@ -6,16 +6,18 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
-	"sync"
+	"slices"
+	"sync/atomic"
 	"time"
+
+	"github.com/strakefs/strake/internal/admin"
 )
 
 const (
 	// storeTime bounds each wait for a ledger's store. A disk that hangs must not hold up the alert about itself.
 	storeTime = 2 * time.Second
-	// The pause after a failed delivery doubles from firstPause to pauseMax.
-	firstPause = 5 * time.Second
-	pauseMax   = 5 * time.Minute
+	// stepPatience is how long a step waits for deliveries. Slower ones go on, and a later step enters their results.
+	stepPatience = 2 * time.Second
 )
 
 // ErrDeposed is the error of a Store that another process has taken over.
@@ -40,8 +42,9 @@ type Watcher struct {
 	saved   []byte     // what the store has; nil if that is not known
 	saving  chan error // the result of a Save that has outlasted storeTime; nil without one
 
-	mu     sync.Mutex
-	queues map[string]queue // by destination; replaced whole; guarded by mu
+	senders  map[Destination]*sender
+	patience time.Duration                          // stepPatience, but for tests
+	listed   atomic.Pointer[map[Destination]Listed] // replaced whole
 }
 
 // stored is the result of a Load.
@@ -50,26 +53,71 @@ type stored struct {
 	err  error
 }
 
-// queue is the state of the delivery to one destination.
-type queue struct {
-	waiting int
-	problem string
-	pause   time.Duration
-	retryAt time.Time
+// NewWatcher makes a watcher, which loads its ledger at the first Step.
+func NewWatcher(store Store, log *slog.Logger) *Watcher {
+	return &Watcher{store: store, log: log, senders: map[Destination]*sender{}, patience: stepPatience}
 }
 
-// NewWatcher makes a watcher, which loads its ledger at the first Step.
-func NewWatcher(store Store, log *slog.Logger) *Watcher { return &Watcher{store: store, log: log} }
-
-// Step enters an observation, and delivers what is due. It blocks for as long as that takes, or until ctx ends.
+// Step enters an observation, and begins the deliveries that are due. It blocks for a few seconds at most. Deliveries end with ctx.
 func (w *Watcher) Step(ctx context.Context, o *Observation, all Destinations) {
 	if !w.loaded {
 		w.load()
 	}
-	w.ledger.Observe(o, all.names())
+	w.setDestinations(all)
+	w.ledger.Observe(w.withUntried(o), all.names())
+	patience, cancel := context.WithTimeout(ctx, w.patience)
+	defer cancel()
 	// Each round gives every destination one message, and is saved. So a crash repeats one message at most.
 	for more := true; w.save(ctx) && more; {
-		more = w.deliver(ctx, o.Now, all)
+		more = false
+		for _, s := range w.senders {
+			if s.to.Heartbeat == "" || !w.ledger.isCutOff(all.names(), o.Now) {
+				s.start(ctx, &w.ledger, o)
+			}
+		}
+		for _, s := range w.senders {
+			if s.finish(patience.Done(), &w.ledger, o.Now) {
+				more = true
+			}
+		}
+	}
+	listed := map[Destination]Listed{}
+	for d, s := range w.senders {
+		listed[d] = s.listed(&w.ledger)
+	}
+	w.listed.Store(&listed)
+}
+
+// withUntried adds that the state of delivery is unknown while a first try runs, as it does at a new leader.
+func (w *Watcher) withUntried(o *Observation) *Observation {
+	for _, s := range w.senders {
+		if s.running != nil && !s.hasResult {
+			more := *o
+			more.Unknown = append(slices.Clone(o.Unknown), admin.Unknown{Kind: admin.KindAlertUndelivered})
+			return &more
+		}
+	}
+	return o
+}
+
+func (w *Watcher) setDestinations(all Destinations) {
+	for d, s := range w.senders {
+		if !slices.Contains(all, d) {
+			s.stop()
+			delete(w.senders, d)
+		}
+	}
+	for _, d := range all {
+		if w.senders[d] == nil {
+			w.senders[d] = &sender{to: d, log: w.log.With("destination", d.Name)}
+		}
+	}
+}
+
+// Stop gives up the deliveries that run. w may be nil.
+func (w *Watcher) Stop() {
+	if w != nil {
+		w.setDestinations(nil)
 	}
 }
 
@@ -142,57 +190,18 @@ func (w *Watcher) save(ctx context.Context) bool {
 	return !errors.Is(err, ErrDeposed) && ctx.Err() == nil
 }
 
-// deliver tries the oldest message of each destination that is due, and reports whether any has arrived.
-func (w *Watcher) deliver(ctx context.Context, now time.Time, all Destinations) (arrived bool) {
-	before := w.currentQueues()
-	tried, errs := make([]*Message, len(all)), make([]error, len(all))
-	var sending sync.WaitGroup
-	for i, d := range all {
-		if waiting := w.ledger.Waiting(d.Name); len(waiting) > 0 && !now.Before(before[d.Name].retryAt) {
-			tried[i] = &waiting[0]
-			sending.Go(func() { errs[i] = d.Send(ctx, tried[i]) })
-		}
-	}
-	sending.Wait()
-	queues := map[string]queue{}
-	for i, d := range all {
-		q := before[d.Name]
-		if errs[i] != nil {
-			q.problem = clip(errs[i].Error())
-			q.pause = min(max(2*q.pause, firstPause), pauseMax)
-			q.retryAt = now.Add(q.pause)
-			w.log.Warn("an alert was not delivered: it is tried again", "destination", d.Name, "in", q.pause.String(), "err", q.problem)
-		} else if tried[i] != nil {
-			w.ledger.Delivered(d.Name, tried[i].ID)
-			w.log.Info("alert sent", "destination", d.Name, "message", tried[i].Headline())
-			q, arrived = queue{}, true
-		}
-		if q.waiting = len(w.ledger.Waiting(d.Name)); q.waiting > 0 {
-			queues[d.Name] = q
-		}
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.queues = queues
-	return arrived
-}
-
-func (w *Watcher) currentQueues() map[string]queue {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.queues
-}
-
 // List shows destinations with the state of their delivery. w may be nil.
 func (w *Watcher) List(all Destinations) []Listed {
-	var queues map[string]queue
-	if w != nil {
-		queues = w.currentQueues()
+	var states map[Destination]Listed
+	if w != nil && w.listed.Load() != nil {
+		states = *w.listed.Load()
 	}
 	list := []Listed{}
 	for _, d := range all {
-		l := d.Listed()
-		l.Waiting, l.Problem = queues[d.Name].waiting, queues[d.Name].problem
+		l, known := states[d]
+		if !known {
+			l = d.Listed()
+		}
 		list = append(list, l)
 	}
 	return list

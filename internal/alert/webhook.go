@@ -2,6 +2,7 @@ package alert
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,35 +10,63 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 )
 
-// post sends a message as JSON. Chat servers show its key "text", and take <...> in it for links and mentions, so those are escaped there.
+// callTime bounds one request by HTTP.
+const callTime = 30 * time.Second
+
+// post sends a message in the destination's format.
 func (d Destination) post(ctx context.Context, m *Message) error {
-	escaper := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
-	body, err := json.Marshal(struct {
-		*Message
-		Text string `json:"text"`
-	}{m, escaper.Replace(m.text())})
+	bodyOf := bodies()[cmp.Or(d.Format, formatDefault)]
+	if bodyOf == nil {
+		return fmt.Errorf("the format %.40q needs a newer strake", d.Format)
+	}
+	body, err := json.Marshal(bodyOf(m))
 	if err != nil {
 		return err
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, d.Webhook, bytes.NewReader(body))
+	to, err := url.Parse(d.Webhook)
 	if err != nil {
 		return withoutURL(err)
 	}
-	request.Header.Set("Content-Type", "application/json")
+	switch {
+	case d.Format == formatDiscord: // Otherwise it reports success for a message that it has not stored.
+		query := to.Query()
+		query.Set("wait", "true")
+		to.RawQuery = query.Encode()
+	case d.Format == formatAlertmanager && !strings.HasSuffix(to.Path, alertmanagerPath):
+		to = to.JoinPath(alertmanagerPath)
+	}
+	return call(ctx, http.MethodPost, to.String(), body)
+}
+
+// call makes a request with a body of JSON, which may be nil.
+func call(ctx context.Context, method, to string, body []byte) error {
+	request, err := http.NewRequestWithContext(ctx, method, to, bytes.NewReader(body))
+	if err != nil {
+		return withoutURL(err)
+	}
+	if body != nil {
+		request.Header.Set("Content-Type", "application/json")
+	}
 	request.Close = true
-	// A redirect would turn the POST into a GET without the message, which might then succeed.
-	client := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	// A redirect would turn a POST into a GET without the message, which might then succeed.
+	client := http.Client{Timeout: callTime, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	reply, err := client.Do(request)
 	if err != nil {
 		return withoutURL(err)
 	}
 	_ = reply.Body.Close() // Only the status counts: the body may repeat the URL.
-	if reply.StatusCode/100 != 2 {
-		return fmt.Errorf("the webhook has replied %d %s", reply.StatusCode, http.StatusText(reply.StatusCode))
+	if reply.StatusCode/100 == 2 {
+		return nil
 	}
-	return nil
+	err = fmt.Errorf("the server has replied %d %s", reply.StatusCode, http.StatusText(reply.StatusCode))
+	switch reply.StatusCode {
+	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusUnprocessableEntity:
+		return fmt.Errorf("%w: %w", errRefused, err)
+	}
+	return err
 }
 
 func withoutURL(err error) error {
@@ -45,4 +74,17 @@ func withoutURL(err error) error {
 		return wrapped.Err
 	}
 	return err
+}
+
+// postEach posts the alerts of a message one by one. After a failure all are posted again, each under its old ID.
+func (d Destination) postEach(ctx context.Context, m *Message) (refused error) {
+	for _, one := range m.alerts() {
+		one.Others = nil
+		if err := d.post(ctx, &one); errors.Is(err, errRefused) {
+			refused = err
+		} else if err != nil {
+			return err
+		}
+	}
+	return refused
 }

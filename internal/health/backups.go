@@ -22,6 +22,35 @@ type Backups struct {
 	EverySec int64  `json:"everySec,omitempty"`
 	Keep     int    `json:"keep,omitempty"`
 	Problem  string `json:"problem,omitempty"`
+	// ScheduledMs is the Unix time since which the process follows the schedule. Release 0.3.0 does not tell it.
+	ScheduledMs int64 `json:"scheduledMs,omitempty"`
+}
+
+// A scheduled backup may take as long as its interval, within these bounds.
+const (
+	backupTimeMin = time.Minute
+	backupTimeMax = 2 * time.Hour
+)
+
+// justScheduled reports whether the schedule has had no time for a backup yet, as after a start.
+func (b *Backups) justScheduled(now time.Time) bool {
+	return b.Dir != "" && now.Sub(time.UnixMilli(b.ScheduledMs)) < backupTimeMin
+}
+
+// failure says why the schedule makes no backups, and is empty if it does. A disk that hangs returns no error.
+func (b *Backups) failure(now time.Time) string {
+	if b.Problem != "" || b.Dir == "" || b.justScheduled(now) || b.NewestMs+b.ScheduledMs == 0 {
+		return phrase.Printable(b.Problem)
+	}
+	every := time.Duration(b.EverySec) * time.Second
+	due := time.UnixMilli(b.ScheduledMs)
+	if b.NewestMs != 0 {
+		due = time.UnixMilli(b.NewestMs).Add(every)
+	}
+	if late := now.Sub(due); late > min(max(every, backupTimeMin), backupTimeMax) {
+		return "the backup that was due " + phrase.Age(late.Milliseconds()) + " ago is not complete"
+	}
+	return ""
 }
 
 // BackupReport is what the MDT's process reports about backups.
@@ -29,6 +58,8 @@ type BackupReport struct {
 	Backups
 	// SinceMs is the earliest time at which the file system is known to have run.
 	SinceMs int64 `json:"sinceMs"`
+	// Replica is empty for an MDS alone.
+	Replica string `json:"replica,omitempty"`
 }
 
 // FollowerBackups is the backups of a replica that does not lead. Each replica follows a schedule of its own.
@@ -57,8 +88,10 @@ func (c *Cluster) checkBackups(r *BackupReport) []admin.Finding {
 			"or start the MDS with --backup-dir DIR on another disk. For one backup now: lctl backup "+c.FSName+"-MDT0000 FILE")
 	fresh := c.Now.Sub(time.UnixMilli(r.ElsewhereMs)) < backupOld+time.Duration(r.EverySec)*time.Second
 	switch {
-	case r.Problem != "":
-		f = backupFailed("", &r.Backups)
+	case r.failure(c.Now) != "" && r.Replica != "": // The subject stays the same when the lead moves.
+		return checkFollowerBackups([]FollowerBackups{{r.Replica, r.Backups}}, c.Now)
+	case r.failure(c.Now) != "":
+		f = r.failed("The metadata", "could not be backed up: ", c.Now)
 	case c.Replicated() || fresh:
 		return nil
 	case r.NewestMs > r.ElsewhereMs:
@@ -69,16 +102,16 @@ func (c *Cluster) checkBackups(r *BackupReport) []admin.Finding {
 	return []admin.Finding{f}
 }
 
-func checkFollowerBackups(followers []FollowerBackups) (found []admin.Finding) {
+func checkFollowerBackups(followers []FollowerBackups, now time.Time) (found []admin.Finding) {
 	for _, f := range followers {
-		if f.Problem != "" {
-			found = append(found, backupFailed(" by replica "+phrase.Printable(f.Replica), &f.Backups))
+		if f.failure(now) != "" {
+			found = append(found, f.failed(phrase.Printable(replicaSubject(f.Replica)), "could not make its backup: ", now))
 		}
 	}
 	return found
 }
 
-func backupFailed(byWhom string, b *Backups) admin.Finding {
-	return admin.Warning.Finding(admin.KindBackup, "The metadata", "could not be backed up"+byWhom+": "+phrase.Printable(b.Problem),
-		"See that the MDS can write to "+phrase.Printable(b.Dir)+". It tries again within a minute.")
+func (b *Backups) failed(subject, title string, now time.Time) admin.Finding {
+	return admin.Warning.Finding(admin.KindBackup, subject, title+b.failure(now),
+		"See that the MDS can write to "+phrase.Printable(b.Dir)+", and that its disk or mount does not hang. It goes on by itself.")
 }

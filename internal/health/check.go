@@ -53,6 +53,12 @@ type Process struct {
 	Stalled []StalledRequest
 	// Unreadable says why its last report could not be decoded; empty if it could.
 	Unreadable string
+	// Server is its name for people, and Replica that of its replica. Both may be empty.
+	Server, Replica string
+	// CrashesMs are the Unix times of its starts after a crash, oldest first.
+	CrashesMs []int64
+	// Backlogs are the rate limits for which requests wait at its targets.
+	Backlogs []Backlog
 }
 
 // Details is what only [Check] needs, since it costs more to collect than a Cluster.
@@ -82,6 +88,8 @@ type Report struct {
 	Exit       int          `json:"exit"`
 	Health     admin.Health `json:"health"`
 	Redundancy *Redundancy  `json:"redundancy,omitempty"`
+	// Unknown are the findings that may hold besides.
+	Unknown []admin.Unknown `json:"unknown,omitempty"`
 }
 
 // Check runs all rules: first those of [Summarize], which alone can make health red, and then those about the details.
@@ -91,6 +99,7 @@ func Check(c *Cluster, d *Details) Report {
 	if halted || c.Problem != "" { // What else is known is old, or follows from this.
 		r.Health = h
 		r.Exit = 2
+		r.Unknown = []admin.Unknown{{SinceMs: max(c.Taken.UnixMilli(), 0)}}
 		return r
 	}
 
@@ -109,7 +118,7 @@ func Check(c *Cluster, d *Details) Report {
 		d.Tables,
 		unreadableReports(c.Processes),
 		c.checkBackups(d.Backups),
-		checkFollowerBackups(d.FollowerBackups),
+		checkFollowerBackups(d.FollowerBackups, c.Now),
 		c.quotaHints(d.Quota),
 		checkCertificates(d.Certificates, c.Now),
 		d.Upkeep.findings(c.Now),
@@ -120,10 +129,13 @@ func Check(c *Cluster, d *Details) Report {
 		}
 	}
 
+	h.Findings = append(h.Findings, c.checkStability(d.Upkeep.Flapping)...) // An outage explains none of these.
+
 	sortWorstFirst(h.Findings)
 	d.Upkeep.hold(h.Findings)
 	r.Health = h
 	r.Redundancy = c.Redundancy
+	r.Unknown = c.unknown(d)
 	r.summarize()
 	return r
 }

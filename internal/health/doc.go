@@ -21,7 +21,8 @@
 //
 // The other files make it yellow (admin.Warning, exit status 1) at worst: requests that have waited 30 s (stalls.go),
 // silent or evicted clients (clients.go, locks.go), losses in a recovery (recovery.go), overfull caches (tables.go),
-// failed backups (backups.go), certificates that are not renewed (certificates.go), alerts that do not arrive (upkeep.go),
+// servers that crash or flap (stability.go), failed or late backups (backups.go),
+// certificates that are not renewed (certificates.go), alerts that do not arrive (upkeep.go),
 // erasure coding that is paused or lacks failure domains (coding.go),
 // and snapshots that are missed, take the last space, lack an OST's support or have a damaged list (snapshots.go).
 // A user at a quota limit (quota.go) is only a hint, since quota then works as it should.
@@ -30,6 +31,7 @@
 //
 //   - view: the MGS's list of targets, each with its last state.
 //   - stale: not heard from for too long, or without a connection. What is stale is known as it was then.
+//   - unknown: of a finding whose facts cannot be read now. It keeps its last value where there is one, and ends no alert (unknown.go).
 //   - outage: targets that are out of use for one cause, which is their server or one disk.
 //   - covered: an OST that is down while other copies or parity serve all its files. Unneeded: one that has no file.
 //   - halted: the MDT's group keeps all calls waiting. Everything else then looks silent, and is left out.

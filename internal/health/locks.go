@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/strakefs/strake/internal/admin"
@@ -23,6 +24,8 @@ const (
 type Locks struct {
 	Namespaces []Namespace
 	Resources  []Resource
+	// Unheard are the targets that have no namespace here, since their process has never reported or has left.
+	Unheard []string
 }
 
 // Namespace is a target's lock server, or a client's cache of one target's locks.
@@ -80,6 +83,7 @@ type Asker struct {
 func CheckLocks(l Locks, now time.Time) admin.Health {
 	h := noFindings(admin.OK, "")
 	var waiting, servers int64
+	silent := slices.Clone(l.Unheard)
 	for _, ns := range l.Namespaces {
 		if f, recent := ns.lastEviction(now); recent {
 			h.Findings = append(h.Findings, f)
@@ -88,7 +92,9 @@ func CheckLocks(l Locks, now time.Time) admin.Health {
 			continue
 		}
 		servers++
-		if !ns.Stale {
+		if ns.Stale {
+			silent = append(silent, ns.Name)
+		} else {
 			waiting += ns.Waiting
 		}
 	}
@@ -101,11 +107,17 @@ func CheckLocks(l Locks, now time.Time) admin.Health {
 		return h
 	case servers == 0:
 		h.Title = "This process is a client. What waits for locks is shown where the targets are."
+	case waiting == 0 && len(silent) > 0:
+		h.Title = "No request is known to wait for a lock."
 	case waiting == 0:
 		h.Title = "No request waits for a lock."
 	default:
 		h.Severity = admin.Transient
 		h.Title = phrase.Count(waiting, "request waits", "requests wait") + " for a lock" + mostWanted(l.Resources) + "."
+	}
+	if len(silent) > 0 {
+		h.Findings = append(h.Findings, admin.Warning.Finding(admin.KindTargetDown, "The locks", "of "+phrase.Some(4, silent)+" are not known",
+			"Calls may be waiting there, and the sums leave them out. "+unreachableRemedy))
 	}
 	if countOf(h.Findings, admin.Warning) > 0 {
 		h.Severity = admin.Warning

@@ -30,12 +30,17 @@ func (t *Target) Outlook() Outlook {
 		covered  = "is down, and other copies serve its files"
 		byParity = "is down, and other copies or parity serve its files"
 		slower   = "Coded files are read more slowly. "
+		held     = "Its rebuild is held until its maintenance ends. "
 	)
 	switch {
 	case t.unneeded:
 		return Outlook{admin.Hint, "is down, and no file needs it", ""}
 	case t.covered == nil:
 		return Outlook{admin.Critical, "is down", "Calls that need it wait, and go on when it is back. "}
+	case t.inMaintenance && t.byParity:
+		return Outlook{admin.Warning, byParity, slower + held}
+	case t.inMaintenance:
+		return Outlook{admin.Warning, covered, held}
 	case t.byParity && t.covered.RebuildInSeconds > 0:
 		delay := phrase.Age(1000 * t.covered.RebuildInSeconds)
 		return Outlook{admin.Warning, byParity, slower + "Unless it returns, its objects are rebuilt in " + delay + " (lod.*.rebuild_delay). "}
@@ -79,7 +84,8 @@ func (c *Cluster) outages() (found []admin.Finding) {
 		return append(found, effects...)
 	}
 	cause := slices.IndexFunc(found, func(f admin.Finding) bool { return f.Severity != admin.Hint })
-	found[cause].Effects = effects // With a lost file no OST counts as covered, so the cause is no milder than they are.
+	// With a lost file no OST counts as covered, so the cause is no milder than these effects.
+	found[cause].Effects = append(effects, found[cause].Effects...)
 	return found
 }
 
@@ -99,23 +105,32 @@ func (c *Cluster) diskOutage(t *Target) admin.Finding {
 	if t.Reason != "" {
 		title += ": " + t.Reason
 	}
-	return outlook.Severity.Finding(admin.KindTargetDown, t.Name, title, strings.TrimSpace(c.remedy(t, t.State)+" "+outlook.Meanwhile))
+	f := outlook.Severity.Finding(admin.KindTargetDown, t.Name, title, strings.TrimSpace(c.remedy(t, t.State)+" "+outlook.Meanwhile))
+	f.Effects = c.lastKnown(t)
+	return f
 }
 
 var serverOf = map[string]string{"MDT": "MDS", "OST": "OSS"}
+
+// serverSubject names the target's server in a finding.
+func (t *Target) serverSubject() string {
+	name := strings.TrimSpace(serverOf[t.Kind] + " " + t.Host)
+	if t.Address == "" {
+		return name
+	}
+	return name + " (" + t.Address + ")"
+}
 
 // serverOutage is the finding about one server's targets that are down. It is as bad as their worst outlook. runs says
 // that other targets are served at its address.
 func (c *Cluster) serverOutage(targets []*Target, runs bool) admin.Finding {
 	first := targets[0] // the MDT, if it is among them
-	f := admin.Finding{Kind: admin.KindTargetDown, Subject: strings.TrimSpace(serverOf[first.Kind] + " " + first.Host)}
-	if first.Address != "" {
-		f.Subject += " (" + first.Address + ")"
-	}
+	f := admin.Finding{Kind: admin.KindTargetDown, Subject: first.serverSubject()}
 	worst := Outlook{Severity: admin.Hint}
 	for _, t := range targets {
 		outlook := t.Outlook()
 		f.Targets = append(f.Targets, admin.Affected{Name: t.Name, Title: outlook.Title})
+		f.Effects = append(f.Effects, c.lastKnown(t)...)
 		if outlook.Severity.Compare(worst.Severity) > 0 {
 			worst = outlook
 		}

@@ -9,6 +9,7 @@ import (
 // Public is the report for a client that may not look at other nodes. It has the same verdict, and names no file, user, job or client.
 func (r Report) Public() Report {
 	r.Health.Findings = publicFindings(r.Health.Findings)
+	r.Unknown = nil
 	if countOf(r.Health.Findings, admin.Critical)+countOf(r.Health.Findings, admin.Warning) > 0 {
 		r.summarize()
 	}
@@ -26,7 +27,7 @@ func publicFindings(found []admin.Finding) []admin.Finding {
 		admin.KindMGSUnreachable, admin.KindMDTUnavailable, admin.KindGroupOfTwo, admin.KindReplicaDown, admin.KindReplicaDisk,
 		admin.KindReplicaBehind, admin.KindTargetDown, admin.KindTargetState, admin.KindTargetSpace, admin.KindTargetInodes,
 		admin.KindHalfDrained, admin.KindDatabaseDamaged, admin.KindScrubOverdue, admin.KindFilesLost, admin.KindFilesDegraded,
-		admin.KindFewDomains, admin.KindCodeUnfit, admin.KindCodingPaused, admin.KindCodingHurried,
+		admin.KindFewDomains, admin.KindCodeUnfit, admin.KindCodingPaused, admin.KindCodingHurried, admin.KindCrashes, admin.KindFlapping,
 	}
 	public := []admin.Finding{}
 	for _, f := range found {

@@ -90,8 +90,8 @@ func CheckQuota(q Quota, now time.Time) admin.Health {
 			"The table has all of them."))
 	}
 	if slices.ContainsFunc(q.Owners, func(o QuotaOwner) bool { return o.Missing }) {
-		h.Findings = append(h.Findings, admin.Warning.Finding(admin.KindQuota, "Usage", "may be more than is shown: a target did not answer",
-			unreachableRemedy))
+		h.Findings = append(h.Findings, admin.Warning.Finding(admin.KindQuota, "Usage", "is not known on a target that did not answer",
+			"All that it was granted counts as used, as it does for applications. "+unreachableRemedy))
 	}
 	if q.Problem != "" {
 		h.Findings = append(h.Findings, admin.Warning.Finding(admin.KindQuota, "This process", "cannot read quota: "+q.Problem,
@@ -120,6 +120,8 @@ func (q *Quota) headline(at, near int) (admin.Severity, string) {
 		return admin.Warning, blocked + "."
 	case near > 0:
 		return admin.Transient, phrase.Count(near, "id is", "ids are") + " near a limit."
+	case q.Problem != "" || slices.ContainsFunc(q.Owners, func(o QuotaOwner) bool { return o.Missing }):
+		return admin.Warning, "It is not known whether anybody is near a limit."
 	case len(q.Owners) == 0:
 		return admin.OK, "Nobody has a limit."
 	}
@@ -147,6 +149,9 @@ func checkOwner(o *QuotaOwner, keepsTrash bool, now time.Time) admin.Finding {
 	f := admin.Finding{Severity: o.Severity, Kind: admin.KindQuota, Subject: phrase.OwnerKind(o.Kind) + " " + phrase.Owner(o.ID, o.Name)}
 	f.Remedy = fmt.Sprintf("%s, or raise the limit: lfs setquota -%c %d%s%s MOUNT",
 		deleteFiles(keepsTrash), o.Kind[0], o.ID, o.Space.raise("b", 1<<20, "M"), o.Inodes.raise("i", 1, ""))
+	if o.Missing {
+		f.Remedy = "A target does not answer, so its whole share counts as used. " + f.Remedy
+	}
 	inGrace := u.GraceEndsMs != nil
 	var graceLeft time.Duration
 	if inGrace {
@@ -161,6 +166,8 @@ func checkOwner(o *QuotaOwner, keepsTrash bool, now time.Time) admin.Finding {
 		f.Title = "is above its soft limit of " + what + "; in " + phrase.Age(graceLeft.Milliseconds()) + " it cannot write more"
 	case u.aboveSoft():
 		f.Title = "is above its soft limit of " + what
+	case u.Soft != 0:
+		f.Title = fmt.Sprintf("has used %.0f %% of its soft limit of %s", u.ofNearest()*100, what)
 	default:
 		f.Title = fmt.Sprintf("has used %.0f %% of its %s", u.Share*100, what)
 	}
@@ -168,6 +175,14 @@ func checkOwner(o *QuotaOwner, keepsTrash bool, now time.Time) admin.Finding {
 }
 
 func (u *QuotaUse) aboveSoft() bool { return u.Soft != 0 && u.Used > u.Soft }
+
+// ofNearest is the use as a share of the soft limit, or else of the hard one.
+func (u *QuotaUse) ofNearest() float64 {
+	if u.Soft != 0 {
+		return float64(u.Used) / float64(u.Soft)
+	}
+	return u.Share
+}
 
 // urgency orders uses: a limit that is reached, then a soft one that is passed, then how full the rest is.
 func (u *QuotaUse) urgency() float64 {
@@ -177,24 +192,23 @@ func (u *QuotaUse) urgency() float64 {
 	case u.GraceEndsMs != nil || u.aboveSoft():
 		return 1.5
 	}
-	return u.Share
+	return u.ofNearest()
 }
 
 // raise gives the options of lfs setquota that make room, if room is short. letter is that of the soft limit; the hard
-// one has its capital.
+// one has its capital, and stays as far above the soft one as it was.
 func (u *QuotaUse) raise(letter string, unit uint64, suffix string) (options string) {
-	if !u.aboveSoft() && u.Share < NearLimit {
+	if u.ofNearest() < NearLimit && u.Share < NearLimit {
 		return ""
 	}
 	want := (u.Used+u.Used/2)/unit + 1
-	if u.aboveSoft() && u.Hard/unit*unit > u.Used { // The hard limit is not in the way.
-		want = min(want, u.Hard/unit)
-	}
+	hard := want
 	if u.Soft != 0 {
 		options = fmt.Sprintf(" -%s %d%s", letter, want, suffix)
+		hard += max((u.Hard-min(u.Soft, u.Hard))/unit, 1)
 	}
-	if u.Hard != 0 && u.Hard < want*unit {
-		options += fmt.Sprintf(" -%s %d%s", strings.ToUpper(letter), want, suffix)
+	if u.Hard != 0 && u.Hard <= want*unit {
+		options += fmt.Sprintf(" -%s %d%s", strings.ToUpper(letter), hard, suffix)
 	}
 	return options
 }

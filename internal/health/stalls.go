@@ -33,6 +33,37 @@ type StalledRequest struct {
 	WaitedMs  int64  `json:"waitedMs"`
 }
 
+// Backlog is how long a new request would wait for a rate limit at a target.
+type Backlog struct {
+	Target string `json:"target"`
+	Limit  string `json:"limit"`
+	Ms     int64  `json:"ms"`
+}
+
+// backlogMs is the backlog from which a limit explains a stalled request. It is below StallMs, since reports are some seconds apart.
+const backlogMs = StallMs / 3
+
+// explainedMs is the longest wait that a limit explains. Health does not know whose requests the limit holds, so a longer one may be a hang.
+const explainedMs = 5 * 60 * 1000
+
+// longestBacklog is zero if no request waits for a limit at the target.
+func (c *Cluster) longestBacklog(target string) (longest Backlog) {
+	for _, p := range c.Processes {
+		for _, b := range p.Backlogs {
+			if !p.Stale && b.Target == target && b.Ms > longest.Ms {
+				longest = b
+			}
+		}
+	}
+	return longest
+}
+
+// explain turns the finding about a stalled request into a hint, since the administrator has asked for that wait.
+func (b Backlog) explain(stall admin.Finding) admin.Finding {
+	return admin.Hint.Finding(admin.KindRateLimit, stallSubject, stall.Title+", where the rate limit "+b.Limit+" holds requests back",
+		"That is no fault if the limit selects the request. To lift the limit: lctl limit_del "+b.Limit)
+}
+
 // clientRequest is a StalledRequest with the process that has sent it.
 type clientRequest struct {
 	StalledRequest
@@ -71,7 +102,13 @@ func (c *Cluster) addStalls(h *admin.Health) {
 			continue
 		}
 		cause := slices.IndexFunc(h.Findings, func(f admin.Finding) bool { return isAbout(&f, t.Name) })
-		if t.serves() {
+		mayHang := slices.ContainsFunc(requests, func(r clientRequest) bool { return r.Target == t.Name && r.WaitedMs > explainedMs })
+		if backlog := c.longestBacklog(t.Name); t.serves() && backlog.Ms >= backlogMs && !mayHang {
+			h.Findings = append(h.Findings, backlog.explain(stall))
+		} else if t.serves() {
+			if backlog.Ms > 0 {
+				stall.Title += ", where requests also wait for the rate limit " + backlog.Limit
+			}
 			found = append(found, stall)
 		} else if cause >= 0 {
 			stall.Remedy = "It goes on when the target serves again."

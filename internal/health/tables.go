@@ -61,3 +61,11 @@ func SummarizeTables(tables int, found []admin.Finding) admin.Health {
 	}
 	return h
 }
+
+// NoteUnknownTables turns the OK of SummarizeTables into a warning if some servers do not report.
+func NoteUnknownTables(h *admin.Health, silent []string) {
+	if len(silent) > 0 && h.Severity == admin.OK {
+		h.Severity = admin.Warning
+		h.Title = "The tables of " + phrase.Some(3, silent) + " are not known; all others are in good shape."
+	}
+}

@@ -28,7 +28,7 @@ func SeverityOf(state string) admin.Severity {
 	return admin.Warning
 }
 
-// checkTarget returns the findings about a target's state, space, database and directory. An outage says it all.
+// checkTarget returns the findings about a target's state, space, database and directory. An outage has the last known ones.
 func (c *Cluster) checkTarget(t *Target) (found []admin.Finding) {
 	if t.inOutage() {
 		return nil
@@ -40,6 +40,11 @@ func (c *Cluster) checkTarget(t *Target) (found []admin.Finding) {
 		}
 		found = append(found, t.stateSeverity().Finding(t.stateKind(), t.Name, title, c.remedy(t, t.State)))
 	}
+	return append(found, c.checkStorage(t)...)
+}
+
+// checkStorage returns the findings about a target's space, database and directory.
+func (c *Cluster) checkStorage(t *Target) (found []admin.Finding) {
 	if t.Space != nil && t.State != StateFull {
 		used := t.usedPercent()
 		if severity := severityOfUse(used); severity != admin.OK {

@@ -14,8 +14,11 @@ import (
 type Upkeep struct {
 	// Window is nil unless a host is in maintenance.
 	Window *maintenance.Window `json:"window,omitempty"`
-	// Undelivered are the alert destinations whose last delivery has failed.
+	// Undelivered are the alert destinations whose last delivery has failed, or that have a RecentRefusal.
 	Undelivered []alert.Listed `json:"undelivered,omitempty"`
+	Silences    alert.Silences `json:"silences,omitempty"`
+	// Flapping are the findings of Flaps.
+	Flapping []admin.Finding `json:"flapping,omitempty"`
 	// Rotating says that old keys wait to be retired.
 	Rotating bool `json:"rotating,omitempty"`
 	// Snapshots may be nil.
@@ -25,9 +28,11 @@ type Upkeep struct {
 func (u *Upkeep) findings(now time.Time) (found []admin.Finding) {
 	found = u.Snapshots.findings(now)
 	for _, d := range u.Undelivered {
-		found = append(found, admin.Warning.Finding(admin.KindAlertUndelivered, "The alert destination "+d.Name,
-			"lacks "+phrase.Count(d.Waiting, "message", "messages")+": "+d.Problem,
-			"They are sent again by themselves. Check that every replica reaches it: strake alert test "+d.Name))
+		found = append(found, undelivered(&d))
+	}
+	for _, s := range u.Silences.Current(now) {
+		found = append(found, admin.Hint.Finding(admin.KindAlertSilenced, "The alert "+s.String(),
+			"is silenced for another "+phrase.Age(s.Until.Sub(now).Milliseconds())+", by "+phrase.Printable(s.By), "strake alert unsilence ends that."))
 	}
 	if u.Rotating {
 		found = append(found, admin.Hint.Finding(admin.KindCertificate, "The file system's keys", "are being replaced, and the old ones are still trusted",
@@ -42,11 +47,40 @@ func (u *Upkeep) findings(now time.Time) (found []admin.Finding) {
 	return found
 }
 
+// RecentRefusal returns a destination's last refusal for as long as that is a finding, and else nil.
+func RecentRefusal(d *alert.Listed, now time.Time) *alert.Refusal {
+	if n := len(d.Refusals); n > 0 && now.Sub(d.Refusals[n-1].At) < time.Hour {
+		return &d.Refusals[n-1]
+	}
+	return nil
+}
+
+func undelivered(d *alert.Listed) admin.Finding {
+	f := admin.Warning.Finding(admin.KindAlertUndelivered, "The alert destination "+d.Name, "is not reached: "+d.Problem,
+		"It is tried again by itself. Check that every replica reaches it: strake alert test "+d.Name)
+	switch n := len(d.Refusals); {
+	case d.Problem == "" && n > 0:
+		f.Title = "has not taken a message, which is set aside: " + d.Refusals[n-1].Reason
+		f.Remedy = "Check its filters and its format. To see the message: strake alert list --json"
+	case d.Waiting > 0:
+		f.Title = "lacks " + phrase.Count(d.Waiting, "message", "messages") + ": " + d.Problem
+	}
+	return f
+}
+
+// SetMaintenance marks the OSTs whose rebuild a window holds. w may be nil.
+func (c *Cluster) SetMaintenance(w *maintenance.Window) {
+	for i := range c.Targets {
+		c.Targets[i].inMaintenance = w != nil && slices.Contains(w.Expected, c.Targets[i].Name)
+	}
+}
+
 // hold marks the findings that the host in maintenance explains.
 func (u *Upkeep) hold(found []admin.Finding) {
 	for i := range found {
 		f := &found[i]
-		f.Held = u.Window != nil && explains(u.Window, f) && countOf(f.Effects, admin.Critical) == 0
+		harms := slices.ContainsFunc(f.Effects, func(e admin.Finding) bool { return e.Severity == admin.Critical && e.UnknownSinceMs == 0 })
+		f.Held = u.Window != nil && explains(u.Window, f) && !harms
 	}
 }
 

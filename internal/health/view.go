@@ -141,6 +141,8 @@ type Target struct {
 	covered  *redundancy.AwayOST
 	byParity bool // Some of the covered files may be coded.
 	unneeded bool
+	// inMaintenance says that its rebuild is held.
+	inMaintenance bool
 }
 
 // Space is in bytes, as statfs gives it.

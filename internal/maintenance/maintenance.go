@@ -91,13 +91,13 @@ type Files struct {
 	Coded bool
 }
 
-// Resolve finds the servers of a host name or node name. The error has kind NotExist, and lists the names.
+// Resolve finds the servers of a host name, a node name or a server's HOST:PORT. The error has kind NotExist, and lists the names.
 func (c *Cluster) Resolve(name string) (Host, error) {
 	h := Host{Name: name}
 	var addresses, ips, known []string
 	for _, r := range c.Group.Replicas {
 		known = append(known, r.Node, r.Hostname)
-		if r.Node == name || sameHostname(r.Hostname, name) {
+		if r.Node == name || r.Address == name || sameHostname(r.Hostname, name) {
 			addresses = append(addresses, r.Address)
 		}
 	}
@@ -106,7 +106,7 @@ func (c *Cluster) Resolve(name string) (Host, error) {
 		if sameHostname(o.Hostname, name) {
 			ips = append(ips, redundancy.HostOf(o.Address))
 		}
-		if o.Node == name || sameHostname(o.Hostname, name) || slices.Contains(addresses, o.Address) {
+		if o.Node == name || o.Address == name || sameHostname(o.Hostname, name) || slices.Contains(addresses, o.Address) {
 			h.OSTs = append(h.OSTs, o.Name)
 		}
 	}
@@ -144,8 +144,9 @@ func (w *Window) String() string {
 
 // sound reports whether a replica will go on to vote and commit. It can also lead, once it has opened its tables.
 func sound(r *membership.Replica) bool {
-	up := r.Role != membership.Down && !r.Stopping
-	return r.Voter && up && r.Rebuild == "" && r.Disk != membership.DiskHung && !r.Full && r.Lag <= caughtUp
+	opened := *r
+	opened.Opening = false
+	return r.Voter && opened.Handicap().CanCreate() && r.Lag <= caughtUp
 }
 
 // ObstaclesToStop says why a host cannot be stopped now without keeping applications waiting.
@@ -225,13 +226,9 @@ func (c *Cluster) successor(h Host) *membership.Replica {
 	if len(fit) == 0 {
 		return nil
 	}
-	opening := func(r membership.Replica) bool { return r.Opening }
-	if open := slices.DeleteFunc(slices.Clone(fit), opening); len(open) > 0 {
-		fit = open
-	}
-	// An empty Disk is a sound one. The newest program leads, so that an upgrade needs fewer changes of leader.
+	// The newest program leads, so that an upgrade needs fewer changes of leader.
 	return new(slices.MinFunc(fit, func(a, b membership.Replica) int {
-		return cmp.Or(cmp.Compare(a.Disk, b.Disk), cmp.Compare(b.Format, a.Format))
+		return cmp.Or(cmp.Compare(a.Handicap(), b.Handicap()), cmp.Compare(b.Format, a.Format))
 	}))
 }
 

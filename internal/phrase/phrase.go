@@ -1,4 +1,3 @@
-// Package phrase puts numbers and names into words for people.
 package phrase
 
 import (

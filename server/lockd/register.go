@@ -155,7 +155,7 @@ type Contended struct {
 }
 
 // shownRanges bounds the application locks listed with a file.
-const shownRanges = 16
+const shownRanges = 4096
 
 // Contended returns up to n resources with waiting locks or recent conflicts, the most wanted first. It walks the resource
 // table: it is for people.

@@ -53,21 +53,21 @@ func (h *Handler) browse(path string, after uint64, count int) (*Browsed, error)
 		if len(name) > attr.NameMax {
 			return nil, status.NotExist
 		}
-		d, _, err := t.Lookup(b.FID, []byte(name))
+		d, _, err := t.Retention.Browse(b.FID, []byte(name))
 		if err != nil {
 			return nil, fmt.Errorf("mdt: %q in %v: %w", name, b.FID, err)
 		}
 		b.FID = d.Child
 	}
-	if err := t.Get(b.FID, new(record.Inode)); mdd.IsDamaged(err) { // DecodeInode takes a placeholder for an empty file.
+	var n record.Inode
+	err := t.Get(b.FID, &n)
+	if mdd.IsDamaged(err) {
 		return nil, err
 	}
-	key := b.FID.AppendKey(nil)
-	v, err := h.dev.Get(t.Env, h.tables.Inode, key)
 	if err != nil {
 		return nil, fmt.Errorf("mdt: %v: %w", b.FID, err)
 	}
-	if b.Inode, err = DecodeInode(key, v); err != nil {
+	if b.Inode, err = DecodeInode(b.FID.AppendKey(nil), n.AppendTo(nil)); err != nil {
 		return nil, fmt.Errorf("mdt: %v: %w", b.FID, err)
 	}
 	if !b.IsDir() {

@@ -29,7 +29,7 @@ func (f roomFinding) names(parts []string) bool {
 func (f roomFinding) warns() bool { return f.Tone == "warn" || f.Tone == "bad" }
 
 // pastEvent matches the titles of findings that tell what has happened, and stay for a while when all is well again.
-var pastEvent = regexp.MustCompile(`evicted|was put back|joined its group anew|repaired from other copies`)
+var pastEvent = regexp.MustCompile(`evicted|was put back|joined its group anew|repaired from other copies|or power cuts? within a day|keeps failing and coming back`)
 
 // readHealth returns the findings of the process with a parameter socket. ok is false if it has not replied.
 func readHealth(binary, sock string) (found []roomFinding, ok bool) {

@@ -114,14 +114,16 @@ func run(deps Deps, name string, args []string) error {
 
 // execute runs a command tree on the process's streams.
 func execute(deps Deps, cmd *cobra.Command, args []string) error {
-	cmd.SetArgs(args)
 	cmd.SetIn(deps.Stdin)
 	cmd.SetOut(deps.Stdout)
 	cmd.SetErr(deps.Stderr)
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
-	cmd.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		return usageError{fmt.Errorf("%w; see %s --help", err, c.CommandPath())}
-	})
+	cmd.SetFlagErrorFunc(flagError)
+	args, err := resolve(cmd, args)
+	if err != nil {
+		return err
+	}
+	cmd.SetArgs(args)
 	return cmd.Execute()
 }
 

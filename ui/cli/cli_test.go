@@ -82,6 +82,8 @@ func newTool(name string) *cobra.Command {
 		c.Println(name, "says", a[0])
 		return nil
 	}})
+	tool.Commands()[0].Flags().StringP("voice", "v", "", "")
+	tool.Commands()[0].Flags().StringSlice("to", nil, "")
 	return tool
 }
 
@@ -109,6 +111,14 @@ func TestCommandLine(t *testing.T) {
 		{name: "no role", args: []string{"strake", "--config=none"}, status: 2, stderr: "strake: no role"},
 		{name: "unknown flag", args: []string{"strake", "--rolle=all"}, status: 2, stderr: "strake: unknown flag: --rolle"},
 		{name: "unknown command", args: []string{"strake", "mkfs"}, status: 2, stderr: `strake: unknown command "mkfs"`},
+		{name: "mistyped flag", args: []string{"strake", "--rolle=all"}, status: 2, stderr: "did you mean --role?"},
+		{name: "mistyped command", args: []string{"strake", "lfs", "sya", "-v", "low"}, status: 2, stderr: `"sya" for "strake lfs"; did you mean say?`},
+		{name: "command of a tool", args: []string{"strake", "say"}, status: 2, stderr: " say?"},
+		{name: "help of a tool", args: []string{"strake", "lfs", "help", "say"}, stdout: "strake lfs say WORD"},
+		{name: "help of a mistake", args: []string{"strake", "help", "lfs", "sya"}, status: 2, stderr: "did you mean say?"},
+		{name: "help as a word", args: []string{"lfs", "say", "help"}, stdout: "says help"},
+		{name: "repeated flag", args: []string{"lfs", "say", "x", "-va", "--voice=b"}, status: 2, stderr: "--voice is given more than once"},
+		{name: "repeated list", args: []string{"lfs", "say", "x", "-va", "-va", "--to=a", "--to=b"}, stdout: "says x"},
 		{name: "bad value", args: []string{"strake", "--role=all", "--data=d", "--fsname=too.bad"}, status: 2,
 			stderr: `strake: --fsname: file system name "too.bad"`},
 		{name: "bad option", args: []string{"strake", "--role=all", "--data=d", "--mount=m", "-o", "ro,umsk=022"}, status: 2,

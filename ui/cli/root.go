@@ -30,6 +30,9 @@ An absent or empty data directory is formatted at the first start. Every flag ca
 (STRAKE_MGS_TIMEOUT=1m) and in the file (mgs-timeout: 1m); flags win over the environment, the environment over the
 file. SIGHUP makes a process read the file again; its log says what has changed, and what needs a restart.
 
+strake status says what is wrong. strake lctl administers servers, snapshots and rate limits, and strake lfs layouts,
+quota and the trash.
+
 Mount options (-o): ro, rw, flock (default), localflock, noflock, relatime (default), noatime, strictatime,
 nodiratime, user_xattr (default), nouser_xattr, acl (default), noacl, noselinux, fileset=/DIR, uid=N, gid=N, umask=OCTAL,
 allow_other (default), noallow_other, suid, nosuid, dev, nodev, exec, noexec, sync, async, dirsync, idmap, noidmap,
@@ -73,13 +76,12 @@ func newRoot(deps Deps) *cobra.Command {
 	return root
 }
 
-// noArgs refuses words that belong to no flag; the usual cause is a blank where '=' is needed.
+// noArgs refuses words that belong to no flag.
 func noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	return usageError{fmt.Errorf("unknown command %q; see %s --help (a value of --insecure is written with '=')",
-		args[0], cmd.CommandPath())}
+	return usageError{fmt.Errorf("unknown command %q; see %s --help", args[0], cmd.CommandPath())}
 }
 
 // flagValue collects what a flag is given; config checks it, as it checks what the other sources say.
@@ -93,6 +95,9 @@ func (v *flagValue) Set(s string) error {
 	v.values = append(v.values, s)
 	return nil
 }
+
+// KeepsAll reports whether the flag may be repeated.
+func (v *flagValue) KeepsAll() bool { return v.key.Repeated }
 
 // String gives the values for the help text.
 func (v *flagValue) String() string { return strings.Join(v.values, ",") }

@@ -100,9 +100,9 @@ func TestQuotaAdviceLiftsTheLimitThatBinds(t *testing.T) {
 	const mib = 1 << 20
 	for want, q := range map[string]QuotaID{
 		"-b 16M":             {Space: QuotaUse{Used: 10 * mib, Soft: 8 * mib}},
-		"-b 12M":             {Space: QuotaUse{Used: 10 * mib, Soft: 8 * mib, Hard: 12 * mib}},
+		"-b 16M -B 20M":      {Space: QuotaUse{Used: 10 * mib, Soft: 8 * mib, Hard: 12 * mib}},
 		"-B 16M":             {Space: QuotaUse{Used: 10 * mib, Hard: 10 * mib}},
-		"-b 16M -B 16M -i 7": {Space: QuotaUse{Used: 10 * mib, Soft: 8 * mib, Hard: 10 * mib}, Inodes: QuotaUse{Used: 4, Soft: 3, Hard: 99}},
+		"-b 16M -B 18M -i 7": {Space: QuotaUse{Used: 10 * mib, Soft: 8 * mib, Hard: 10 * mib}, Inodes: QuotaUse{Used: 4, Soft: 3, Hard: 99}},
 	} {
 		f, now := feedOf(t, nil)
 		q.Kind, q.ID = "usr", 5

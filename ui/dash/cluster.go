@@ -196,7 +196,7 @@ type cluster struct {
 
 	mu      sync.Mutex
 	all     map[string]*neighbour // replaced one by one, never changed; guarded by mu
-	dirs    map[string]string     // the last known data directory of each target; guarded by mu
+	places  map[string]place      // by target, as last known; guarded by mu
 	seen    uint64                // guarded by mu
 	asked   time.Time             // when gather last succeeded; guarded by mu
 	problem error                 // of the last gather; guarded by mu
@@ -205,7 +205,7 @@ type cluster struct {
 }
 
 func newCluster(link Link) *cluster {
-	return &cluster{link: link, all: map[string]*neighbour{}, dirs: map[string]string{}, turn: semaphore.NewWeighted(1)}
+	return &cluster{link: link, all: map[string]*neighbour{}, places: map[string]place{}, turn: semaphore.NewWeighted(1)}
 }
 
 // gather hears what is new, unless that was done less than age ago. It blocks for viewTimeout at most, or until ctx ends.
@@ -258,6 +258,7 @@ func (c *cluster) gather(ctx context.Context, age time.Duration, watched bool) {
 		}
 	}
 	c.forgetGoneLocked()
+	c.forgetReplacedLocked()
 	c.demoteDeposedLocked()
 	c.forgetUnheardLocked(c.asked)
 }
@@ -303,8 +304,9 @@ func (c *cluster) hear(words []Word, seen uint64, now time.Time) {
 		} else {
 			c.all[w.Node] = n
 		}
-		for i := 0; i < len(n.Targets) && len(c.dirs) < maxDirs; i++ {
-			c.dirs[n.Targets[i].Name] = n.Targets[i].Dir
+		for i := 0; i < len(n.Targets) && len(c.places) < maxDirs; i++ {
+			t := &n.Targets[i]
+			c.places[t.Name] = place{server: n.serverName(), dir: t.Dir, drives: n.Drives[t.Name]}
 		}
 		c.seen = seen
 		c.mu.Unlock()

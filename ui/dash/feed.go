@@ -9,6 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/internal/health"
 )
 
@@ -53,7 +54,8 @@ type feed struct {
 	name        string                        // of this process, for others; guarded by mu
 	events      []eventView                   // of all processes, newest first; replaced, never changed; guarded by mu
 
-	eventsLoaded bool // those from before the start are in events; guarded by mu
+	eventsLoaded bool         // those from before the start are in events; guarded by mu
+	flaps        health.Flaps // guarded by mu
 }
 
 // subscriber is one listening page. ticks is closed when it is dropped.
@@ -331,13 +333,11 @@ func (f *feed) past() past {
 
 // every calls do at each interval until ctx ends.
 func every(ctx context.Context, interval time.Duration, do func()) {
-	t := time.NewTicker(interval)
-	defer t.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.C:
+		case <-cadence.Pause(interval):
 			do()
 		}
 	}

@@ -63,6 +63,7 @@ type FileEntry struct {
 	// SpaceBytes is what it takes on the targets, as last reported, in one copy. Links counts its names.
 	SpaceBytes uint64
 	Links      uint32
+	UID, GID   uint32
 }
 
 // filesView is the JSON of /api/v1/files: a file or folder, its layout, and a page of a folder's entries.
@@ -89,6 +90,8 @@ type fileEntry struct {
 	FID        string `json:"fid"`
 	Size       *int64 `json:"size,omitempty"`
 	ModifiedMs int64  `json:"modifiedMs,omitempty"`
+	UID        uint32 `json:"uid"`
+	GID        uint32 `json:"gid"`
 }
 
 type componentView struct {
@@ -178,7 +181,7 @@ func (f *File) view(at string) filesView {
 	}
 	for _, e := range f.Entries {
 		v.Entries = append(v.Entries, fileEntry{Name: printable(e.Name), Path: strings.TrimSuffix(at, "/") + "/" + url.PathEscape(e.Name),
-			Type: e.Type, FID: e.FID, Size: e.Size, ModifiedMs: unixMilli(e.Modified)})
+			Type: e.Type, FID: e.FID, Size: e.Size, ModifiedMs: unixMilli(e.Modified), UID: e.UID, GID: e.GID})
 	}
 	if f.Next != 0 {
 		v.Next = strconv.FormatUint(f.Next, 10)

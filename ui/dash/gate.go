@@ -43,7 +43,8 @@ type access uint8
 const (
 	forAll     access = iota // without a login, everywhere
 	forReaders               // without a login on loopback only
-	forAdmins                // behind a login everywhere, with the token that only our pages can send: other ports of this host get the cookie too
+	forViewers               // behind a login everywhere, with the token that only our pages can send: other ports of this host get the cookie too
+	forAdmins                // as forViewers, with the role admin
 )
 
 // gate knows who is logged in. Sessions are in memory: a restart ends them, and so does a new password or token.
@@ -56,8 +57,21 @@ type gate struct {
 	checks   chan struct{}
 
 	mu       sync.Mutex
-	sessions map[string]*login    // by the hash of what the cookie holds; guarded by mu
+	sessions map[string]*login // by the hash of what the cookie holds; guarded by mu
+	// They are apart, so that a program with a revoked token locks no person out.
+	loginFailures, tokenFailures failureLog
+}
+
+// failureLog counts wrong secrets. The zero value is ready.
+type failureLog struct {
+	mu       sync.Mutex
 	failures map[string]*failures // by address; "" is all together; guarded by mu
+}
+
+func (g *failureLog) forget(from string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(g.failures, from)
 }
 
 // login is one session.
@@ -77,7 +91,7 @@ type failures struct {
 
 func newGate(s *secrets, loopback bool, port int) (*gate, error) {
 	g := &gate{secrets: s, loopback: loopback, cookie: fmt.Sprintf("strake_%d", port), checks: make(chan struct{}, checksMax),
-		sessions: map[string]*login{}, failures: map[string]*failures{}}
+		sessions: map[string]*login{}}
 	_, err := rand.Read(g.seal[:])
 	return g, err
 }
@@ -139,11 +153,11 @@ func (g *gate) enter(r *http.Request, b *loginBody, now time.Time) (_ string, _ 
 	mac := hmac.New(sha256.New, g.seal[:])
 	mac.Write(random[:])
 	l := &login{account: who, from: from, stamp: stamp, ends: now.Add(sessionTime), csrf: hex.EncodeToString(mac.Sum(nil))}
+	if who == secretHolder() { // A viewer must not be able to clear the count of guesses at other accounts.
+		g.loginFailures.forget(from)
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if who == secretHolder() { // A viewer must not be able to clear the count of guesses at other accounts.
-		delete(g.failures, from)
-	}
 	g.sessions[keyOf(value)] = l
 	for len(g.sessions) > sessionsMax {
 		g.dropOldestLocked()
@@ -154,7 +168,7 @@ func (g *gate) enter(r *http.Request, b *loginBody, now time.Time) (_ string, _ 
 // checkPassword is the part of a login that is rationed. The token is not, so nobody can lock it out.
 func (g *gate) checkPassword(r *http.Request, b *loginBody, now time.Time) (who account.Account, err error) {
 	from := addressOf(r)
-	if wait := g.waits(from, now); wait > 0 {
+	if wait := g.loginFailures.waits(from, now); wait > 0 {
 		return who, tooMany(wait)
 	}
 	select {
@@ -171,7 +185,7 @@ func (g *gate) checkPassword(r *http.Request, b *loginBody, now time.Time) (who 
 		wrong = "no account has that name and password"
 	}
 	if !right {
-		g.failed(from, now)
+		g.loginFailures.failed(from, now)
 		return who, g.refuse(wrong)
 	}
 	return who, nil
@@ -205,7 +219,7 @@ func (g *gate) leave(r *http.Request) {
 }
 
 // waits is how long an address has to wait until it may try again.
-func (g *gate) waits(from string, now time.Time) time.Duration {
+func (g *failureLog) waits(from string, now time.Time) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	wait := time.Duration(0)
@@ -218,9 +232,12 @@ func (g *gate) waits(from string, now time.Time) time.Duration {
 }
 
 // failed counts a login that was refused.
-func (g *gate) failed(from string, now time.Time) {
+func (g *failureLog) failed(from string, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if g.failures == nil {
+		g.failures = map[string]*failures{}
+	}
 	for key, f := range g.failures {
 		if now.Sub(f.since) >= failureTime {
 			delete(g.failures, key)

@@ -141,6 +141,7 @@ func (c *cluster) demoteDeposedLocked() {
 		}
 		demoted := *n
 		demoted.report = report{Host: n.Host, Version: n.Version, SinceMs: n.SinceMs, AtMs: n.AtMs, Group: n.Group, Client: n.Client, Events: n.Events}
+		demoted.NodeName, demoted.Drives, demoted.CrashesMs = n.NodeName, n.Drives, n.CrashesMs
 		demoted.Roles = slices.DeleteFunc(slices.Clone(n.Roles), func(role string) bool { return role == "mgs" })
 		demoted.Targets = slices.DeleteFunc(slices.Clone(n.Targets), func(t targetCard) bool { return t.Kind == "MDT" })
 		if i := slices.IndexFunc(n.Targets, func(t targetCard) bool { return t.Kind == "MDT" }); i >= 0 {

@@ -46,7 +46,20 @@ func (f *feed) health(now time.Time) health.Report {
 	for i := range o.Targets {
 		d.Deactivated[o.Targets[i].Name] = deactivated(f.registry, o.Targets[i].Name)
 	}
-	return health.Check(o.cluster, &d)
+	r := health.Check(o.cluster, &d)
+	if r.Redundancy != nil { // Otherwise the MDT is away, and the findings say nothing about other servers.
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.flaps.Note(r.Health.Findings, now)
+		r.Unknown = append(r.Unknown, f.flaps.Unknown()...)
+	}
+	return r
+}
+
+func (f *feed) flapping(now time.Time) []admin.Finding {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.flaps.Findings(now)
 }
 
 // addProcesses adds what all processes report of their connections, requests and locks.
@@ -54,6 +67,13 @@ func (f *feed) addProcesses(c *health.Cluster) {
 	self := f.ownName()
 	for _, n := range f.everybody(c.Now) {
 		p := health.Process{Origin: n.origin(c.Now), Self: n.node == self, Stalled: n.Stalled, Unreadable: n.unreadable}
+		p.Server, p.CrashesMs, p.Backlogs = n.serverName(), n.CrashesMs, n.Backlogs
+		if n.Group != nil {
+			p.Replica = n.Group.Self
+		}
+		if n.Home && !p.Stale {
+			c.SetMaintenance(n.Upkeep.Window)
+		}
 		for i := range n.Targets {
 			p.Targets = append(p.Targets, n.Targets[i].Name)
 		}

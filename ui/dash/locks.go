@@ -199,6 +199,9 @@ func (f *feed) locks(now time.Time) locksView {
 		}
 	}
 	v.Resources = f.resources()
+	for i := range v.Resources {
+		keepFewHolders(&v.Resources[i])
+	}
 	v.Waits = waitsOf(v.Resources)
 	v.Health = health.CheckLocks(v.toCheck(), now)
 	return v
@@ -223,6 +226,43 @@ func (f *feed) resources() []health.Resource {
 		views = append(views, v)
 	}
 	return views
+}
+
+// listedHolders is how many holders of a resource the reports and lists have. /api/v1/locks/resource has the others too.
+const listedHolders = 16
+
+// keepFewHolders cuts a resource's holders to listedHolders. It prefers those that somebody waits for.
+func keepFewHolders(r *health.Resource) {
+	if len(r.Holders) <= listedHolders {
+		return
+	}
+	var kept []int
+	keep := func(i int) {
+		if len(kept) < listedHolders && !slices.Contains(kept, i) {
+			kept = append(kept, i)
+		}
+	}
+	for _, w := range r.Waiters {
+		for _, i := range w.WaitsFor {
+			keep(i)
+		}
+	}
+	for i := range r.Holders {
+		keep(i)
+	}
+	holders := make([]health.Party, len(kept))
+	for to, from := range kept {
+		holders[to] = r.Holders[from]
+	}
+	r.Holders = holders
+	for i, w := range r.Waiters {
+		r.Waiters[i].WaitsFor = nil
+		for to, from := range kept {
+			if slices.Contains(w.WaitsFor, from) {
+				r.Waiters[i].WaitsFor = append(r.Waiters[i].WaitsFor, to)
+			}
+		}
+	}
 }
 
 func partiesOf(parties []LockParty, users *userNames) []health.Party {

@@ -60,13 +60,13 @@ func operationOf(r *route, all schemas) map[string]any {
 	for _, name := range r.takes {
 		params = append(params, map[string]any{"name": name, "in": "query", "schema": map[string]any{"type": "string"}})
 	}
-	if r.who == forAdmins {
+	if r.who >= forViewers {
 		params = append(params, map[string]any{"name": csrfHeader, "in": "header", "schema": map[string]any{"type": "string"}, "description": "needed with the cookie"})
 	}
 	if len(params) > 0 {
 		op["parameters"] = params
 	}
-	if r.who >= forAdmins {
+	if r.who >= forViewers {
 		op["security"] = []any{map[string]any{"token": []any{}}, map[string]any{"cookie": []any{}}}
 	}
 	return op

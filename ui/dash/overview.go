@@ -63,6 +63,8 @@ type forecastView struct {
 }
 
 type nodeView struct {
+	// Name is for people, and Node for requests.
+	Name    string   `json:"name,omitempty"`
 	Node    string   `json:"node,omitempty"`
 	Host    string   `json:"host"`
 	Address string   `json:"address,omitempty"`

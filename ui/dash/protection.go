@@ -19,6 +19,9 @@ func (f *feed) ownBackups(self *Self) *health.BackupReport {
 		return nil
 	}
 	r := &health.BackupReport{Backups: health.Backups(*self.Backups), SinceMs: unixMilli(self.Started)}
+	if self.Group != nil {
+		r.Replica = self.Group.Self
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := len(f.events) - 1; i >= 0; i-- {

@@ -82,7 +82,11 @@ func (q *QuotaID) above(now time.Time) bool {
 
 // Near reports whether the id is near a limit, or above a soft one.
 func (q *QuotaID) Near(now time.Time) bool {
-	return q.Fullness(now) >= health.NearLimit || q.Space.over() || q.Inodes.over()
+	return q.Fullness(now) >= health.NearLimit || q.Space.nearSoft() || q.Inodes.nearSoft()
+}
+
+func (u *QuotaUse) nearSoft() bool {
+	return u.Soft != 0 && float64(u.Used) >= health.NearLimit*float64(u.Soft)
 }
 
 const (

@@ -110,10 +110,11 @@ func TestQuota(t *testing.T) {
 		said.WriteString(f.Tone + " " + f.Subject + " " + f.Title + " | " + f.Remedy + "\n")
 	}
 	for _, want := range []string{
-		"bad User 5 has used up its space | Delete files, or raise the limit: lfs setquota -u 5 -B 1M MOUNT\n",
+		"bad User 5 has used up its space | A target does not answer, so its whole share counts as used. " +
+			"Delete files, or raise the limit: lfs setquota -u 5 -B 1M MOUNT\n",
 		"bad Project 4 has been above its soft limit of inodes for too long | Delete files, or raise the limit: lfs setquota -p 4 -i 91 MOUNT\n",
 		"warn User 2 has used 85 % of its space | ", "warn Group 3 is above its soft limit of space; in 3 h it cannot write more | ",
-		"warn Usage may be more than is shown: a target did not answer | ",
+		"warn Usage is not known on a target that did not answer | ",
 	} {
 		if !strings.Contains(said.String(), want) {
 			t.Errorf("no %q in\n%s", want, said.String())

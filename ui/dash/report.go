@@ -9,6 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/internal/redundancy"
@@ -49,6 +50,12 @@ type Self struct {
 	CertIssued, CertExpires time.Time
 	// Dirs are the data directories, by target.
 	Dirs map[string]string
+	// Drives are the disks below those, also of the targets that have failed.
+	Drives map[string][]disks.Drive
+	// NodeName is what strake node list or lctl replica_status call the process. It may be empty.
+	NodeName string
+	// CrashesMs is that of health.Process.
+	CrashesMs []int64
 }
 
 // report is what a process says of itself to all others, every few seconds. Its JSON travels by way of the MGS.
@@ -69,7 +76,11 @@ type report struct {
 	Upkeep          health.Upkeep   `json:"upkeep,omitzero"`
 	Expiring        []health.Expiry `json:"expiring,omitempty"`
 	// ReplicaDir is the data directory of a follower, which has no target to report it with.
-	ReplicaDir string `json:"replicaDir,omitempty"`
+	ReplicaDir string                   `json:"replicaDir,omitempty"`
+	NodeName   string                   `json:"nodeName,omitempty"`
+	Drives     map[string][]disks.Drive `json:"drives,omitempty"`
+	CrashesMs  []int64                  `json:"crashesMs,omitempty"`
+	Backlogs   []health.Backlog         `json:"backlogs,omitempty"`
 
 	Series     map[string]float64      `json:"series,omitempty"` // means since the last report, by seriesKeys, without the host's; sums over its tables
 	Targets    []targetCard            `json:"targets,omitempty"`
@@ -143,6 +154,10 @@ func (r *reporter) make(self *Self, now time.Time) *report {
 	v := &report{Host: self.Host, Roles: self.Roles, Version: self.Version, SinceMs: unixMilli(self.Started), AtMs: now.UnixMilli(), Home: self.Home,
 		Group: self.Group, Backups: f.ownBackups(self), Trash: self.Home && f.keepsTrash(), Series: f.meansSince(r.before.at)}
 	v.FollowerBackups, v.Upkeep = self.FollowerBackups, self.Upkeep
+	v.NodeName, v.Drives, v.CrashesMs = self.NodeName, self.Drives, self.CrashesMs
+	if self.Home {
+		v.Upkeep.Flapping = f.flapping(now)
+	}
 	v.Expiring = health.Overdue(self.CertIssued, self.CertExpires, false, now)
 	if cert := r.cert.Load(); cert != nil {
 		v.Expiring = append(v.Expiring, cert.overdue(now)...)
@@ -176,6 +191,7 @@ func (r *reporter) make(self *Self, now time.Time) *report {
 		v.Namespaces = slices.DeleteFunc(locks.Namespaces, func(ns map[string]any) bool { return ns["side"] != sideServer })
 		v.Resources = locks.Resources[:min(len(locks.Resources), reportResources)]
 		v.Quota = new(readQuotaCounts(f.registry))
+		v.Backlogs = backlogsIn(f.registry)
 		v.find(topicLocks, locks.Health.Findings)
 		v.Imports = recovery.Imports[:min(len(recovery.Imports), reportImports)]
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/internal/health"
 )
 
@@ -80,7 +81,15 @@ type processView struct {
 	Down    bool         `json:"down"`
 	Targets []siteTarget `json:"targets"`
 
+	// Name is the server's for people, and Replica that of its replica, if it has one.
+	Name    string `json:"name,omitempty"`
+	Replica string `json:"replica,omitempty"`
+	// Selector is the host of /api/v1/cluster/maintenance that stands for this server and no other.
+	Selector      string `json:"selector,omitempty"`
+	InMaintenance bool   `json:"inMaintenance,omitempty"`
+
 	replicaDir string
+	drives     map[string][]disks.Drive
 }
 
 type siteTarget struct {
@@ -89,6 +98,7 @@ type siteTarget struct {
 	Dir      string         `json:"dir,omitempty"`
 	State    string         `json:"state"`
 	Severity admin.Severity `json:"tone"`
+	Drives   []disks.Drive  `json:"drives,omitempty"`
 	// Detail is the progress of a drain or scrub, or why an order has failed.
 	Detail string        `json:"detail,omitempty"`
 	Space  *health.Space `json:"space,omitempty"`
@@ -120,6 +130,7 @@ func (s *Server) getCluster(c echo.Context) error {
 	if v.upkeepView, err = s.upkeep.view(c); err != nil {
 		return err
 	}
+	addMaintenance(v.Processes, v.Maintenance)
 	return fresh(c, v)
 }
 
@@ -150,6 +161,7 @@ func (s *Server) siteProcesses(o *overview, site *Site) []processView {
 		}
 		if i := slices.IndexFunc(o.Nodes, func(v nodeView) bool { return v.Node == n.node }); i >= 0 {
 			p.Address, p.replicaDir = o.Nodes[i].Address, n.ReplicaDir
+			p.Name, p.drives = o.Nodes[i].Name, n.Drives
 			servers = append(servers, p)
 		} else if len(n.Targets) == 0 {
 			clients = append(clients, p)
@@ -160,35 +172,41 @@ func (s *Server) siteProcesses(o *overview, site *Site) []processView {
 		if _, listed := site.OSTs[t.Name]; !listed && t.Kind == "OST" {
 			continue // It has just been removed.
 		}
-		at := slices.IndexFunc(servers, func(p processView) bool { return p.Node == cmp.Or(t.Node, t.Address) })
+		at := slices.IndexFunc(servers, func(p processView) bool { return p.Node == t.Node || t.Node == "" && p.Address == t.Address })
 		if at < 0 {
 			role := map[string]string{"MDT": "mds", "OST": "oss"}[t.Kind]
 			at = len(servers)
 			servers = append(servers, processView{
 				Node:    cmp.Or(t.Node, t.Address),
+				Name:    cmp.Or(s.feed.cluster.placeOf(t.Name).server, t.Host),
 				Host:    t.Host,
 				Address: t.Address,
 				Roles:   []string{role},
 				Down:    t.Down,
 			})
 		}
-		servers[at].Targets = append(servers[at].Targets, s.siteTarget(o, t, cards[t.Name], site))
+		target := s.siteTarget(o, t, cards[t.Name], site)
+		if drives := servers[at].drives[t.Name]; drives != nil {
+			target.Drives = drives
+		}
+		servers[at].Targets = append(servers[at].Targets, target)
 	}
 	slices.SortStableFunc(clients, func(a, b processView) int { return cmp.Compare(b.SinceMs, a.SinceMs) })
 	return append(withFollowers(servers, o), firstOf(clients, maxSiteClients)...)
 }
 
-// withFollowers gives each replica that does not lead its copy of the MDT, in the state that the group sees it in.
+// withFollowers names the replicas, and gives each that does not lead its copy of the MDT, in the state that the group sees it in.
 func withFollowers(servers []processView, o *overview) []processView {
 	for _, r := range cmp.Or(o.Group, &groupView{}).Replicas {
-		if r.Node == o.Group.Leader {
+		at := slices.IndexFunc(servers, func(p processView) bool { return p.Address == r.Address })
+		if at < 0 && r.Node == o.Group.Leader {
 			continue
 		}
-		at := slices.IndexFunc(servers, func(p processView) bool { return p.Address == r.Address })
 		if at < 0 {
 			at = len(servers)
 			servers = append(servers, processView{
 				Node:    r.Node,
+				Name:    r.Node,
 				Host:    r.Node,
 				Address: r.Address,
 				Roles:   []string{"mds"},
@@ -196,10 +214,15 @@ func withFollowers(servers []processView, o *overview) []processView {
 			})
 		}
 		p := &servers[at]
+		p.Replica = r.Node
+		if r.Node == o.Group.Leader {
+			continue
+		}
 		p.Targets = slices.Insert(p.Targets, 0, siteTarget{
 			Name:     admin.RootMDT(o.FSName),
 			Kind:     "MDT",
 			Dir:      p.replicaDir,
+			Drives:   p.drives[admin.RootMDT(o.FSName)],
 			State:    r.Role,
 			Severity: r.Severity,
 			Detail:   r.Problem,
@@ -212,11 +235,9 @@ func withFollowers(servers []processView, o *overview) []processView {
 // siteTarget describes a target. card is nil if its process does not report.
 func (s *Server) siteTarget(o *overview, t *health.Target, card *targetCard, site *Site) siteTarget {
 	v := siteTarget{Name: t.Name, Kind: t.Kind, State: t.State, Severity: t.Severity, Space: t.Space, Actions: []string{}}
-	if card == nil {
-		s.feed.cluster.mu.Lock()
-		v.Dir = s.feed.cluster.dirs[t.Name]
-		s.feed.cluster.mu.Unlock()
-	} else {
+	last := s.feed.cluster.placeOf(t.Name)
+	v.Dir, v.Drives = last.dir, last.drives
+	if card != nil {
 		v.Dir = card.Dir
 		if card.Scrub != nil && card.Scrub.State == "running" && !t.Down {
 			v.Detail = fmt.Sprintf("Scrub: %d %%", card.Scrub.Percent)

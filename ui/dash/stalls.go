@@ -22,3 +22,18 @@ func stalledRequests(r *stats.Registry) (all []health.StalledRequest) {
 	})
 	return all
 }
+
+// backlogsIn returns the rate limits that hold requests back at this process's targets.
+func backlogsIn(r *stats.Registry) (all []health.Backlog) {
+	// The visitor returns no error and the pattern is valid.
+	_ = r.Walk("{mdt,obdfilter}.*.limit_backlog", func(e stats.Entry) error {
+		_, target, _ := elementsOf(e.Path)
+		for line := range strings.Lines(e.Text()) {
+			limit, text, _ := strings.Cut(strings.TrimSpace(line), ": ")
+			ms, _ := strconv.ParseInt(text, 10, 64)
+			all = append(all, health.Backlog{Target: target, Limit: limit, Ms: ms})
+		}
+		return nil
+	})
+	return all
+}

@@ -84,7 +84,7 @@ func (u *upkeeper) planMaintenance(c echo.Context, q *maintenanceChange, p *plan
 	switch maintenance.Verb(q.Action) {
 	case maintenance.Enter:
 		v, err := obey(maintenance.Check)
-		p.add(v.Host.String(), "in service", "in maintenance for "+secondsText(*seconds))
+		p.add(v.Host.String(), serviceState(&v), "in maintenance for "+secondsText(*seconds))
 		if v.Successor != "" {
 			p.add("The MDT's leader", "on this host", v.Successor)
 		}
@@ -93,7 +93,7 @@ func (u *upkeeper) planMaintenance(c echo.Context, q *maintenanceChange, p *plan
 		return err
 	case maintenance.Leave:
 		v, err := obey(maintenance.Returned)
-		p.add(v.Host.String(), "in maintenance", "in service")
+		p.add(v.Host.String(), serviceState(&v), "in service")
 		p.Note = "It is back, and all copies are in sync."
 		if len(v.Obstacles) > 0 {
 			p.Note = printable("It is not back in full: " + strings.Join(v.Obstacles, "; ") + ".")
@@ -102,6 +102,14 @@ func (u *upkeeper) planMaintenance(c echo.Context, q *maintenanceChange, p *plan
 		return err
 	}
 	return invalid("action is enter or leave")
+}
+
+// serviceState says whether the host of a verdict is in maintenance now.
+func serviceState(v *maintenance.Verdict) string {
+	if v.Window != nil && v.Window.Covers(v.Host) {
+		return "in maintenance"
+	}
+	return "in service"
 }
 
 // replicaChange is the body of POST /api/v1/cluster/replica.
@@ -159,29 +167,6 @@ type byName struct {
 	Name string `json:"name"`
 }
 
-func (u *upkeeper) planAlert(c echo.Context, q *alert.Destination, p *plan) error {
-	p.add("Alert destination "+q.Name, "", q.Listed().To)
-	p.Note = "It gets a message when a warning or a critical finding begins, and one when that ends. Every replica must reach it."
-	return u.planRequest(c, manage.Request{Verb: manage.AddDestination, Destination: *q}, p)
-}
-
-func (u *upkeeper) planAlertRemoval(c echo.Context, q *byName, p *plan) error {
-	p.add("Alert destination "+q.Name, "exists", "")
-	p.Note, p.Command = "Messages that it still lacks are dropped.", shellLine("strake", "alert", "remove", q.Name)
-	return u.planRequest(c, manage.Request{Verb: manage.RemoveDestination, Destination: alert.Destination{Name: q.Name}}, p)
-}
-
-func (u *upkeeper) planAlertTest(c echo.Context, q *byName, p *plan) error {
-	p.Note, p.Command = "The leader sends one message to "+printable(q.Name)+".", shellLine("strake", "alert", "test", q.Name)
-	err := u.planRequest(c, manage.Request{Verb: manage.TestDestination, Destination: alert.Destination{Name: q.Name}}, p)
-	send := p.run
-	p.run = func(ctx context.Context) error {
-		p.Result = q.Name + " has taken the message."
-		return send(ctx)
-	}
-	return err
-}
-
 // accountChange is the body of POST /api/v1/cluster/user and /cluster/user/secret. The latter keeps the role.
 type accountChange struct {
 	Name string       `json:"name"`
@@ -236,6 +221,7 @@ type upkeepView struct {
 	Tokens      []auth.ListedToken  `json:"tokens,omitempty"`
 	Alerts      []alert.Listed      `json:"alerts,omitempty"`
 	Accounts    []account.Listed    `json:"accounts,omitempty"`
+	Silences    []alert.Silence     `json:"silences,omitempty"`
 }
 
 func (u *upkeeper) view(c echo.Context) (v upkeepView, err error) {
@@ -247,5 +233,5 @@ func (u *upkeeper) view(c echo.Context) (v upkeepView, err error) {
 		return v, err
 	}
 	r, err := u.manage(c, manage.Request{Verb: manage.List})
-	return upkeepView{Maintenance: u.self().Upkeep.Window, Tokens: tokens.Tokens, Alerts: r.Destinations, Accounts: r.Accounts}, err
+	return upkeepView{Maintenance: u.self().Upkeep.Window, Tokens: tokens.Tokens, Alerts: r.Destinations, Accounts: r.Accounts, Silences: r.Silences}, err
 }

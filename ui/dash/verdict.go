@@ -117,7 +117,7 @@ func (f *findingFigures) count(r *health.Report) {
 	counts := map[class]float64{}
 	for _, found := range r.Health.Findings {
 		for _, one := range append([]admin.Finding{found}, found.Effects...) {
-			if !found.Held {
+			if !found.Held || one.UnknownSinceMs != 0 {
 				counts[class{one.Kind, one.Severity}]++
 			}
 		}

@@ -66,7 +66,7 @@ func (g *gate) byToken(r *http.Request, token string, now time.Time) (account.Ac
 		return secretHolder(), g.secrets.isToken(token)
 	}
 	a, found := g.book(r.Context(), false).ByToken(token)
-	if !found && g.waits(addressOf(r), now) <= 0 { // It may have been made a moment ago.
+	if !found && g.tokenFailures.waits(addressOf(r), now) <= 0 && g.loginFailures.waits(addressOf(r), now) <= 0 { // It may have been made a moment ago.
 		a, found = g.book(r.Context(), true).ByToken(token)
 	}
 	return a, found
@@ -75,7 +75,7 @@ func (g *gate) byToken(r *http.Request, token string, now time.Time) (account.Ac
 // admit returns who a request is from, or says why it may not pass. The account is zero where the route needs no login.
 func (g *gate) admit(r *http.Request, who access, now time.Time) (nobody account.Account, err error) {
 	if a, ok := askedOf(r.Context()); ok {
-		if who == forAdmins && !a.trusted {
+		if who >= forViewers && !a.trusted {
 			return nobody, notFromHere()
 		}
 		return nobody, nil
@@ -84,7 +84,7 @@ func (g *gate) admit(r *http.Request, who access, now time.Time) (nobody account
 		return nobody, nil
 	}
 	a, err := g.identify(r, who, now)
-	if err != nil || who == forReaders {
+	if err != nil || who < forAdmins {
 		return a, err
 	}
 	if a.Role != account.Admin {
@@ -102,23 +102,23 @@ func (g *gate) loginToRead(r *http.Request) bool {
 	return !g.loopback || proxied
 }
 
-// identify goes by the token, as scripts send it, or else by the session. A wrong token counts as a failed login.
+// identify goes by the token, as scripts send it, or else by the session.
 func (g *gate) identify(r *http.Request, who access, now time.Time) (nobody account.Account, err error) {
 	if token, sent := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); sent {
 		if a, found := g.byToken(r, strings.TrimSpace(token), now); found {
 			return a, nil
 		}
-		if wait := g.waits(addressOf(r), now); wait > 0 {
+		if wait := g.tokenFailures.waits(addressOf(r), now); wait > 0 {
 			return nobody, tooMany(wait)
 		}
-		g.failed(addressOf(r), now)
+		g.tokenFailures.failed(addressOf(r), now)
 		return nobody, g.refuse("the token is that of no account here, and not the one in " + g.secrets.hint())
 	}
 	l := g.session(r, now)
 	if l == nil {
 		return nobody, g.refuse("log in first, with an account or with what is in " + g.secrets.hint())
 	}
-	if who == forAdmins && subtle.ConstantTimeCompare([]byte(r.Header.Get(csrfHeader)), []byte(l.csrf)) != 1 {
+	if who >= forViewers && subtle.ConstantTimeCompare([]byte(r.Header.Get(csrfHeader)), []byte(l.csrf)) != 1 {
 		return nobody, echo.NewHTTPError(http.StatusForbidden, "the header "+csrfHeader+" is not that of the session; log in again")
 	}
 	return l.account, nil

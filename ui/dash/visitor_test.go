@@ -116,8 +116,11 @@ func TestViewerIsRefusedEveryChangingRoute(t *testing.T) {
 	if walked < 25 {
 		t.Errorf("only %d routes change something", walked)
 	}
-	for _, path := range []string{"files", "usage", "trash", "snapshots", "profile", "cluster"} {
+	for _, path := range []string{"files", "usage", "trash", "profile"} {
 		s.want(http.StatusForbidden, http.MethodGet, "/api/v1/"+path, "", "Authorization", "Bearer "+s.viewer)
+	}
+	for _, path := range []string{"snapshots", "cluster"} { // The viewer is let in, and learns that this process has no MDT.
+		s.want(http.StatusConflict, http.MethodGet, "/api/v1/"+path, "", "Authorization", "Bearer "+s.viewer)
 	}
 }
 

@@ -76,8 +76,26 @@ func (f *feed) allLocks(now time.Time) locksView {
 	}
 	v.Waits = waitsOf(v.Resources)
 	slices.SortStableFunc(v.Waits, func(a, b waitView) int { return cmp.Compare(b.Ms, a.Ms) })
-	v.Health = health.CheckLocks(v.toCheck(), now)
+	locks := v.toCheck()
+	locks.Unheard = f.unheard(now)
+	v.Health = health.CheckLocks(locks, now)
 	return v
+}
+
+// unheard returns the targets that are down, and of whose process not even an old report is known.
+func (f *feed) unheard(now time.Time) (names []string) {
+	reported := map[string]bool{}
+	for _, n := range f.others(now) {
+		for i := range n.Targets {
+			reported[n.Targets[i].Name] = true
+		}
+	}
+	for _, t := range f.poller.overview(now).Targets {
+		if t.Down && !reported[t.Name] {
+			names = append(names, t.Name)
+		}
+	}
+	return names
 }
 
 // withPaths adds the paths that a resource lacks: an OSS knows its files by FID only.
@@ -105,9 +123,12 @@ func (f *feed) allTables(now time.Time) tablesView {
 	for i := range v.Tables {
 		v.Tables[i].Origin = me
 	}
-	findings := v.Health.Findings
+	findings, silent := v.Health.Findings, f.unheard(now)
 	for _, n := range f.others(now) {
 		from := n.origin(now)
+		if from.Stale && n.isServer() {
+			silent = append(silent, n.serverName())
+		}
 		for _, t := range n.Tables {
 			t.Origin = from
 			v.Tables = append(v.Tables, t)
@@ -127,6 +148,7 @@ func (f *feed) allTables(now time.Time) tablesView {
 		}
 	}
 	v.finish(findings)
+	health.NoteUnknownTables(&v.Health, silent)
 	if over := len(v.Tables) - maxTables; over > 0 {
 		v.Tables, v.More = v.Tables[:maxTables], v.More+over
 	}
@@ -317,8 +339,10 @@ func (f *feed) allQuota(now time.Time) quotaView {
 		Owners: v.IDs, Master: f.quotas.ask != nil, Read: v.TakenMs != 0, Problem: v.Problem, KeepsTrash: f.anyTrash(now),
 	}, now)
 	for _, n := range f.others(now) {
-		if q := n.Quota; q != nil && !n.origin(now).Stale {
-			v.RefusedWrites, v.Acquiring, v.AcquireNs = plus(v.RefusedWrites, q.RefusedWrites), plus(v.Acquiring, q.Acquiring), plus(v.AcquireNs, q.AcquireNs)
+		q := cmp.Or(n.Quota, new(quotaCounts))
+		v.RefusedWrites, v.AcquireNs = plus(v.RefusedWrites, q.RefusedWrites), plus(v.AcquireNs, q.AcquireNs) // What has happened stays true.
+		if !n.origin(now).Stale {
+			v.Acquiring = plus(v.Acquiring, q.Acquiring)
 		}
 	}
 	return v
@@ -333,6 +357,7 @@ func (o *overview) addNodes(all []*neighbour, now time.Time) {
 		}
 		age := now.Sub(n.said)
 		v := nodeView{Node: n.node, Host: n.Host, Roles: n.Roles, Version: n.Version, SinceMs: n.SinceMs, AgeMs: age.Milliseconds(), Stale: n.gone || age > maxSilence}
+		v.Name = n.serverName()
 		if v.Roles == nil {
 			v.Roles = []string{}
 		}
@@ -349,6 +374,7 @@ func (o *overview) addNodes(all []*neighbour, now time.Time) {
 		servers = append(servers, v)
 	}
 	if len(servers) > 0 {
+		distinguish(servers)
 		o.Nodes = servers
 	}
 }

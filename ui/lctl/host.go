@@ -9,7 +9,9 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/phrase"
 	"github.com/strakefs/strake/ui/param"
 )
 
@@ -126,7 +128,23 @@ func (s *session) missing(pattern string) {
 	s.fail(int(status.NotExist), "param_path '%s': No such file or directory", pattern)
 	if _, err := os.Lstat(pattern); err == nil {
 		s.say("hint: '%s' is a file here; quote patterns, so that the shell does not replace them: lctl %s 'osc.*.*'", pattern, s.verb)
+	} else if meant := s.nearestParam(pattern); meant != "" {
+		s.say("hint: did you mean '%s'?", meant)
 	}
+}
+
+// nearestParam corrects a slip of the keys in a pattern, or returns "".
+func (s *session) nearestParam(pattern string) string {
+	var known []string
+	for _, p := range s.procs {
+		nodes, _ := p.List("*", true) // The hint is then less exact.
+		for _, n := range nodes {
+			known = append(known, n.Name)
+		}
+	}
+	return phrase.Corrected(pattern, known, func(candidate string) bool {
+		return slices.ContainsFunc(known, func(name string) bool { return stats.CanMatch(candidate, name) })
+	})
 }
 
 // mark is what -F puts behind a name.

@@ -206,7 +206,8 @@ func TestListParam(t *testing.T) {
 	h.expect(0, "osc.strake-OST0000-osc.import\nosc.strake-OST0000-osc.max_dirty_mb=\nosc.strake-OST0000-osc.rpcs\n", "", "list_param", "-F", "osc.*0000*.*")
 	h.expect(0, "mdt/\nmdt.strake-MDT0000/\nmdt.strake-MDT0000.num_exports\n", "", "list_param", "-RF", "mdt")
 	h.expect(0, "mdt\nmdt.strake-MDT0000\n", "", "list_param", "-RD", "mdt")
-	h.expect(2, "process.max_procs\n", "error: list_param: param_path 'ost.*': No such file or directory\n", "list_param", "ost.*", "process.max*")
+	h.expect(2, "process.max_procs\n", "error: list_param: param_path 'ost.*': No such file or directory\nhint: did you mean 'osc.*'?\n",
+		"list_param", "ost.*", "process.max*")
 }
 
 func TestSetParam(t *testing.T) {

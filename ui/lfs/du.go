@@ -27,7 +27,8 @@ func newDu() *cobra.Command {
 		Use:   "du [-s] [--depth N] [--by user] [-h | --json] [PATH...]",
 		Short: "show what fills a directory",
 		Long: `du prints the space in KiB that each directory takes with all that is below it, as du(1) does. It reads several directories at once, and gets
-the sizes with their entries. The space includes all mirrors; --json also has the sum of the files' sizes, and the number of inodes.
+the sizes with their entries. A mirrored file counts with one copy, while lfs quota counts all.
+--json also has the sum of the files' sizes, and the number of inodes.
 
 Each PATH is counted by itself. A file with several links counts once, in the first of its directories by name. Other file systems that
 are mounted below are left out. With --by user there is a line for each owner in each directory, the largest first.`,

@@ -40,7 +40,7 @@ type quotaFlags struct {
 
 const quotaLong = `quota shows what users, groups and projects use, and their limits: space in KiB (or with -h with a suffix), then
 inodes, each with the soft limit, the hard limit and the grace time that is left. An asterisk stands behind what is over a limit, and
-[ ] around what may be too low because a target did not answer. Without -u, -g or -p it is about who runs it, without MOUNT about
+[ ] around what may be too low or too high because a target did not answer. Without -u, -g or -p it is about who runs it, without MOUNT about
 every strake file system of this machine.
 
 It gives up when the MDT that keeps the limits has not answered for 15 seconds.`
@@ -203,7 +203,7 @@ func (t *quotaTable) report(dir string, o *owner, r *virtual.QuotaReport) error 
 // missing says what [ ] means.
 func (t *quotaTable) missing(dir string, some bool) {
 	if some {
-		t.s.fail(dir, errors.New("a target did not answer: figures in [ ] may be too low"))
+		t.s.fail(dir, errors.New("a target did not answer: figures in [ ] may be too low or too high"))
 	}
 }
 

@@ -48,7 +48,7 @@ func TestQuota(t *testing.T) {
 	q := ofUser(1234)
 	q.Targets = true
 	m.answer(t, q, virtual.QuotaAnswer{Reports: []virtual.QuotaReport{r}})
-	const partial = "lfs quota: MNT: a target did not answer: figures in [ ] may be too low\n"
+	const partial = "lfs quota: MNT: a target did not answer: figures in [ ] may be too low or too high\n"
 	m.want(t, 1, "Disk quotas for usr 1234 (uid 1234):\n"+head+
 		strings.Replace(m.padded(), m.dir, "MNT", 1)+`  [1025]*     1024     2048  expired      [7]        0        0        -
 strake-MDT0000_UUID        0        -        0        -        7        -      100        -

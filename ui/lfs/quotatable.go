@@ -141,7 +141,7 @@ func (t *quotaTable) over(used, soft, hard uint64, graceEnd int64) (bool, string
 	return true, "expired"
 }
 
-// marked puts the marks on a figure: [ ] when it may be too low, * when it is over a limit.
+// marked puts the marks on a figure: [ ] when it may be too low or too high, * when it is over a limit.
 func marked(figure string, missing, over bool) string {
 	if missing {
 		figure = "[" + figure + "]"

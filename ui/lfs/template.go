@@ -1,6 +1,7 @@
 package lfs
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -31,8 +32,16 @@ type componentFlag struct {
 	to   *[]given
 }
 
-// Set notes one use.
+// Set notes one use. It refuses a second value for the same component, which would replace the first.
 func (f componentFlag) Set(text string) error {
+	for _, g := range slices.Backward(*f.to) {
+		if g.name == endFlag || g.name == mirrorFlag {
+			break
+		}
+		if g.name == f.name && g.name != ostFlag && g.value != text {
+			return fmt.Errorf("it is already given as %q, and takes one value for each component", g.value)
+		}
+	}
 	*f.to = append(*f.to, given{f.name, text})
 	return nil
 }

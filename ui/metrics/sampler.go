@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/internal/disks"
 )
 
@@ -73,13 +74,11 @@ func (s *Sampler) Close() {
 
 func (s *Sampler) run(ctx context.Context) {
 	defer close(s.done)
-	tick := time.NewTicker(s.opts.Interval)
-	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-cadence.Pause(s.opts.Interval):
 			if s.opts.Registry.Collecting() {
 				s.Sample(ctx)
 			}

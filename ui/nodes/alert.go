@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,18 +16,24 @@ import (
 const alertAddLong = `add makes a destination for alerts. It gets one message when a warning or a critical finding of strake status has lasted 15 seconds, and
 one when that has ended. Run it on the host of the MDS, or of any of its replicas. Each of them must be able to reach the destination.
 
-A webhook gets JSON by POST, with the key "text" that chat servers show. Give - for a URL with a secret: it is then asked for, or read
-from the input when that is no terminal. So is the password of --smtp-user.`
+A webhook gets JSON by POST, in the --format of its service. A heartbeat gets no messages, but a GET every minute: its service tells you
+when those stop, as they do when the whole cluster is down. Give - for a URL with a secret: it is then asked for, or read from the input
+when that is no terminal. So is the password of --smtp-user, or with --oauth-url the client's secret.`
 
 func newAlertAdd(h *home) *cobra.Command {
 	var d alert.Destination
 	c := &cobra.Command{
-		Use: "add NAME --webhook URL | --mail ADDRESS --smtp HOST:PORT", Short: "send alerts to a webhook or a mailbox", Long: alertAddLong, Args: oneArg,
-		Example: "  strake alert add ops --mail ops@example.org --smtp localhost:25\n  strake alert add chat --webhook - < url",
+		Use:   "add NAME --webhook URL | --mail ADDRESS --smtp HOST:PORT | --heartbeat URL",
+		Short: "send alerts to a webhook or a mailbox, or call a dead man's switch", Long: alertAddLong, Args: oneArg,
+		Example: "  strake alert add ops --mail ops@example.org --smtp localhost:25\n  strake alert add chat --format slack --webhook - < url",
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			d.Name = args[0]
 			if d.Webhook == "-" {
 				d.Webhook, err = terminal.AskSecret(c.InOrStdin(), c.ErrOrStderr(), "URL: ")
+			} else if d.Heartbeat == "-" {
+				d.Heartbeat, err = terminal.AskSecret(c.InOrStdin(), c.ErrOrStderr(), "URL: ")
+			} else if d.OAuthURL != "" {
+				d.Password, err = terminal.AskSecret(c.InOrStdin(), c.ErrOrStderr(), "Secret of the OAuth client: ")
 			} else if d.User != "" {
 				d.Password, err = terminal.AskSecret(c.InOrStdin(), c.ErrOrStderr(), "Password at the SMTP server: ")
 			}
@@ -36,10 +43,14 @@ func newAlertAdd(h *home) *cobra.Command {
 			if err := d.Check(); err != nil {
 				return usage{err}
 			}
-			if _, err := h.manage(c.Context(), manage.Request{Verb: manage.AddDestination, Destination: d}); err != nil {
+			if _, err := h.manage(c.Context(), manage.Adding(d)); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "alerts go to %s; try it with: strake alert test %s\n", d.Listed().To, d.Name)
+			what := "alerts"
+			if d.Heartbeat != "" {
+				what = "heartbeats"
+			}
+			_, err = fmt.Fprintf(c.OutOrStdout(), "%s go to %s; try it with: strake alert test %s\n", what, d.Listed().To, d.Name)
 			return err
 		},
 	}
@@ -49,6 +60,14 @@ func newAlertAdd(h *home) *cobra.Command {
 	f.StringVar(&d.SMTP, "smtp", "", "the SMTP server, as `HOST:PORT`")
 	f.StringVar(&d.From, "from", "", "the sender's `address` (default: that of --mail)")
 	f.StringVar(&d.User, "smtp-user", "", "the `name` with which to log in at the SMTP server, over TLS")
+	f.StringVar(&d.Format, "format", "", "the `body` that the webhook gets: strake (default), single, slack, teams, discord, google-chat or alertmanager")
+	f.StringVar(&d.Heartbeat, "heartbeat", "", "the `URL` of a dead man's switch, which gets a GET every minute")
+	f.StringVar(&d.TLS, "smtp-tls", "", "the TLS `policy`: auto (default), starttls or tls (required, with a valid certificate), or none")
+	f.StringVar(&d.Auth, "smtp-auth", "", "the login's `mechanism`: plain, login, cram-md5, scram-sha-1 or scram-sha-256 (default: one that is offered)")
+	f.StringVar(&d.HELO, "smtp-helo", "", "the `name` in EHLO (default: the host's if it has a domain, else its address)")
+	f.StringVar(&d.OAuthURL, "oauth-url", "", "log in by XOAUTH2, with a token from this `URL`")
+	f.StringVar(&d.OAuthClient, "oauth-client", "", "the OAuth client's `ID`")
+	f.StringVar(&d.OAuthScope, "oauth-scope", "", "the `scope` of the token")
 	return c
 }
 
@@ -60,7 +79,7 @@ func NewAlertCommand() *cobra.Command {
 		return r.Destinations, err
 	}
 	list := listCommand("show the destinations, and what they still lack", "NAME\tKIND\tTO\tWAITING\tPROBLEM", fetch, func(d alert.Listed) []string {
-		return []string{d.Name, d.Kind, d.To, strconv.Itoa(d.Waiting), d.Problem}
+		return []string{d.Name, d.Kind, d.To, strconv.Itoa(d.Waiting), problemOf(&d)}
 	})
 	test := &cobra.Command{
 		Use: "test [NAME]", Short: "send a test message from this host, to one destination or to all",
@@ -98,7 +117,16 @@ func NewAlertCommand() *cobra.Command {
 			return err
 		},
 	}
-	return group("alert", "be told by webhook or mail when something is wrong", h, newAlertAdd(h), list, test, remove)
+	return group("alert", "be told by webhook or mail when something is wrong", h,
+		newAlertAdd(h), list, test, remove, newSilence(h), newSilences(h), newUnsilence(h))
+}
+
+func problemOf(d *alert.Listed) string {
+	if d.Problem != "" || len(d.Refusals) == 0 {
+		return d.Problem
+	}
+	last := d.Refusals[len(d.Refusals)-1]
+	return fmt.Sprintf("%d set aside, the last at %s: %s", len(d.Refusals), last.At.Format(time.RFC3339), last.Reason)
 }
 
 func (h *home) testDestination(c *cobra.Command, name string) error {

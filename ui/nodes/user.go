@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -23,6 +24,9 @@ func NewUserCommand() *cobra.Command {
 		Use: "add NAME --role viewer|admin", Short: "make an account", Long: userAddLong, Args: oneArg,
 		Example: "  strake user add alice --role admin\n  strake user add prometheus --role viewer --token > token",
 		RunE: func(c *cobra.Command, args []string) error {
+			if role == "" {
+				return usage{errors.New("say what the account may do: --role viewer or --role admin")}
+			}
 			a := account.Account{Name: args[0], Role: account.Role(role)}
 			if err := a.Check(); err != nil {
 				return usage{err}

@@ -79,6 +79,7 @@ func backupsOf(s server.BackupStatus) *dash.Backups {
 		Keep:     s.Schedule.Keep,
 	}
 	b.ElsewhereMs = max(s.Elsewhere.UnixMilli(), 0)
+	b.ScheduledMs = max(s.Scheduled.UnixMilli(), 0)
 	if s.Err != nil {
 		b.Problem = s.Err.Error()
 	}

@@ -48,7 +48,7 @@ func (p *Process) fileOf(b *server.Browsed) *dash.File {
 	for i := range b.Below {
 		e := &b.Below[i]
 		f.Entries = append(f.Entries, dash.FileEntry{Name: e.Name, Type: typeOf(uint32(e.Entry.Type) << 12), FID: e.Child.String(),
-			Size: sizeOf(&e.Attr), Modified: timeOf(e.Attr.Mtime), SpaceBytes: e.Attr.Blocks * 512, Links: e.Attr.Nlink})
+			Size: sizeOf(&e.Attr), Modified: timeOf(e.Attr.Mtime), SpaceBytes: e.Attr.Blocks * 512, Links: e.Attr.Nlink, UID: e.Attr.UID, GID: e.Attr.GID})
 	}
 	return f
 }

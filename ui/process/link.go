@@ -1,15 +1,18 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/strakefs/strake/fs/mgc"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/dash"
 )
@@ -115,9 +118,13 @@ func (p *Process) self() (dash.Self, bool) {
 		s.FollowerBackups = backupsOf(n.BackupStatus())
 	}
 	s.CertIssued, s.CertExpires = n.Certificate()
+	s.NodeName = cmp.Or(n.CertifiedName(), p.cfg.NodeName)
+	s.CrashesMs = p.crashes.list()
+	s.Drives = p.drives.Of(onlySound(s.Dirs, n.SoundDirs()))
 	name := n.FirstTarget()
 	if p.cfg.HostMGS {
 		g := n.Replicas()
+		s.NodeName = g.Self
 		if !g.Alone() {
 			s.Group = &g
 		}
@@ -145,6 +152,16 @@ func (p *Process) self() (dash.Self, bool) {
 		return s, false
 	}
 	return s, true
+}
+
+// onlySound leaves out the targets whose directory may show another disk than theirs.
+func onlySound(byTarget map[string]string, sound []string) map[string]string {
+	for i := range sound {
+		sound[i] = disks.Absolute(sound[i])
+	}
+	kept := maps.Clone(byTarget)
+	maps.DeleteFunc(kept, func(_, dir string) bool { return !slices.Contains(sound, dir) })
+	return kept
 }
 
 // secretDir is where the dashboard's secrets are: the first data folder that does not hang, or where a client keeps its configuration.

@@ -45,6 +45,7 @@ func (p *Process) upkeep(n *server.Node) health.Upkeep {
 	u := health.Upkeep{Window: n.MaintenanceWindow(), Rotating: n.KeysRotating()}
 	if m := p.manager.Load(); m != nil {
 		u.Undelivered = m.Undelivered()
+		u.Silences = m.Silences()
 	}
 	if s := p.snapshots.Load(); s != nil {
 		u.Snapshots = s.Health()

@@ -54,6 +54,9 @@ type Process struct {
 	gone    chan struct{}            // closed when every mount is gone
 	hasNode chan struct{}            // closed when node is set
 	prober  disks.Prober
+	drives  disks.Inventory
+	crashes crashLog
+	failed  atomic.Bool // a part has failed, so the stop counts as a crash
 
 	manager   atomic.Pointer[manage.Manager]    // nil unless the process hosts the MGS and has started
 	snapshots atomic.Pointer[snapadmin.Service] // nil as manager is
@@ -146,6 +149,9 @@ func (p *Process) startNode(ctx context.Context, fails *failpoint.Set) (*server.
 	})
 	if err != nil {
 		return nil, err
+	}
+	if len(p.cfg.Targets) > 0 {
+		p.countCrashes(node.SoundDirs)
 	}
 	p.node.Store(node)
 	close(p.hasNode)
@@ -292,6 +298,7 @@ func (p *Process) Wait() error {
 	}
 	select {
 	case err := <-p.node.Load().Failed():
+		p.failed.Store(true)
 		return err
 	case <-gone:
 		return nil
@@ -331,6 +338,9 @@ func (p *Process) stop(ctx context.Context, guardOf func(dir string) mountpoint.
 	}
 	errs = append(errs, p.stopMounts(ctx, guardOf))
 	if n := p.node.Load(); n != nil {
+		if dirs := n.SoundDirs(); len(dirs) > 0 && !p.failed.Load() {
+			briefly(func() { removeEach(dirs, runningFile) })
+		}
 		errs = append(errs, n.Close(ctx))
 	}
 	if p.dash != nil {

@@ -48,6 +48,9 @@ func (s setting) Set(v string) error {
 	return nil
 }
 
+// KeepsAll reports whether the flag may be repeated.
+func (s setting) KeepsAll() bool { return s.key.Repeated }
+
 func newInstall() *cobra.Command {
 	in, name, settings := &installer{}, "", config.Settings{}
 	c := &cobra.Command{

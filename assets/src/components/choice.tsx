@@ -1,7 +1,7 @@
 import type { ComponentChildren } from 'preact'
 import { useEffect, useRef } from 'preact/hooks'
 import { api, useAnswer } from '../lib/api'
-import { live } from '../lib/feed'
+import { live, nameOf } from '../lib/feed'
 import { choose, useChoice } from '../lib/route'
 import { useStore } from '../lib/store'
 import type { Clients } from '../lib/types'
@@ -30,7 +30,7 @@ export function NodeChoice({ none }: { none: string }) {
     <select class="node-choice" aria-label="Node" value={chosen} onChange={(e) => choose({ node: e.currentTarget.value })}>
       <option value="">{none}</option>
       {[...names].map((name) => (
-        <option key={name} value={name}>{name}</option>
+        <option key={name} value={name}>{nameOf(name)}</option>
       ))}
     </select>
   )

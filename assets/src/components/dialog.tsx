@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from 'preact'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { api, changes, readSession, send, session } from '../lib/api'
+import { api, changes, isViewer, readSession, send, session } from '../lib/api'
 import { live } from '../lib/feed'
 import { Store, useStore } from '../lib/store'
 import type { Preview, Session } from '../lib/types'
@@ -51,6 +51,7 @@ const open = new Store<Change | 'login' | null>(null)
 const close = (): void => open.set(null)
 
 export function ChangeButton({ change, children }: { change: Change; children: string }) {
+  if (isViewer(useStore(session))) return null
   return <button type="button" title={change.title} onClick={() => open.set(change)}>{children}</button>
 }
 

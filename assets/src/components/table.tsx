@@ -141,5 +141,5 @@ function cell<T>(c: Column<T>, row: T, first: boolean) {
   const v = valueOf(c, row)
   const content = v === undefined ? '–' : c.show ? c.show(row) : said(c, v)
   if (first) return <th scope="row" class={c.say && 'right'} title={v?.toString()}>{content}</th>
-  return <td class={(c.say ? 'right num' : '') + (v ? '' : ' nothing')} title={v?.toString()}>{content}</td>
+  return <td data-name={c.name} class={(c.say ? 'right num' : '') + (v ? '' : ' nothing')} title={v?.toString()}>{content}</td>
 }

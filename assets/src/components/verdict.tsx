@@ -1,6 +1,6 @@
 import type { ComponentChildren } from 'preact'
 import { live } from '../lib/feed'
-import { count } from '../lib/format'
+import { count, moment } from '../lib/format'
 import { choose, useChoice } from '../lib/route'
 import { useStore } from '../lib/store'
 import type { Finding, Health } from '../lib/types'
@@ -55,7 +55,7 @@ function FindingRow({ finding: f }: { finding: Finding }) {
         </p>
         {f.targets && <ul class="affected">{f.targets.map((t) => <li>{t.name} {t.title}.</li>)}</ul>}
         <p class="finding-remedy"><Advice text={f.remedy} /></p>
-        {f.effects?.map((e) => <p class="effect">{e.subject} {e.title}. <span class="finding-remedy"><Advice text={e.remedy} /></span></p>)}
+        {f.effects?.map((e) => <p class="effect">{e.subject} {e.title}{e.unknownSinceMs ? ` at ${moment(e.unknownSinceMs)}` : ''}. <span class="finding-remedy"><Advice text={e.remedy} /></span></p>)}
       </div>
     </li>
   )

@@ -41,6 +41,8 @@ export async function send<T>(method: string, url: string, body?: unknown, signa
 /** A server that does not answer is reported by the live feed, which asks again. */
 export const readSession = (): Promise<void> => send<Session>('GET', api('session')).then((s) => session.set(s), () => {})
 
+export const isViewer = (s: Session | null): boolean => s?.loggedIn === true && s.role === 'viewer'
+
 export const mayRead = (s: Session | null): boolean => !s?.loginToRead || s.loggedIn
 
 /** Reads an address, and again every everyMs if that is given. With null nothing is read. */

@@ -32,6 +32,9 @@ let failures = 0
 let retry = 0
 let topic: Topic = ''
 
+/** The name for people of a process. A client has no other than its own. */
+export const nameOf = (node: string | undefined): string | undefined => live.value.overview?.nodes.find((n) => n.node === node)?.name ?? node
+
 function onTick(e: MessageEvent<string>): void {
   const tick = JSON.parse(e.data) as Tick
   const { point } = tick

@@ -35,19 +35,29 @@ export interface Affected {
 }
 
 export interface AlertChange {
+  auth?: string
+  format?: string
   from?: string
+  grouped?: boolean
+  heartbeat?: string
+  helo?: string
   mail?: string
   name: string
+  oauthClient?: string
+  oauthScope?: string
+  oauthUrl?: string
   password?: string
   smtp?: string
+  tls?: string
   user?: string
   webhook?: string
 }
 
 export interface AlertDestination {
-  kind: 'webhook' | 'mail'
+  kind: 'webhook' | 'mail' | 'heartbeat'
   name: string
   problem?: string
+  refusals?: Refusal[]
   to: string
   waiting: number
 }
@@ -75,6 +85,7 @@ export interface Backups {
   keep?: number
   newestMs?: number
   problem?: string
+  scheduledMs?: number
 }
 
 export interface Busiest {
@@ -198,6 +209,12 @@ export interface Difference {
   what: string
 }
 
+export interface Drive {
+  device: string
+  model?: string
+  serial?: string
+}
+
 export interface Election {
   atMs: number
   cause: string
@@ -215,13 +232,26 @@ export interface Eviction {
   target: string
 }
 
+export interface Extensions {
+  auth?: string
+  format?: string
+  heartbeat?: string
+  helo?: string
+  oauthClient?: string
+  oauthScope?: string
+  oauthUrl?: string
+  tls?: string
+}
+
 export interface FileEntry {
   fid: string
+  gid: number
   modifiedMs?: number
   name: string
   path: string
   size?: number
   type: string
+  uid: number
 }
 
 export interface Files {
@@ -249,6 +279,7 @@ export interface Finding {
   targets?: Affected[]
   title: string
   tone: Tone
+  unknownSinceMs?: number
 }
 
 export interface FirstStep {
@@ -360,6 +391,7 @@ export interface HealthReport {
   fsname: string
   health: Health
   redundancy?: Redundancy
+  unknown?: Unknown[]
 }
 
 export interface Histogram {
@@ -593,6 +625,7 @@ export interface Node {
   ageMs: number
   down?: boolean
   host: string
+  name?: string
   node?: string
   roles: string[]
   sinceMs?: number
@@ -724,9 +757,13 @@ export interface Process {
   address?: string
   down: boolean
   host: string
+  inMaintenance?: boolean
   mount?: string
+  name?: string
   node: string
+  replica?: string
   roles: string[]
+  selector?: string
   sinceMs?: number
   targets: SiteTarget[]
 }
@@ -920,6 +957,13 @@ export interface Redundancy {
   unneeded?: string[]
 }
 
+export interface Refusal {
+  at: string
+  destination: string
+  headline: string
+  reason: string
+}
+
 export interface Replica {
   address: string
   ageMs?: number
@@ -994,6 +1038,19 @@ export interface SettingsChange {
   rebuildThreads?: number | string
 }
 
+export interface Silence {
+  by?: string
+  kind: string
+  subject?: string
+  until: string
+}
+
+export interface SilenceChange {
+  forSec?: number | string
+  kind: string
+  subject?: string
+}
+
 export interface Site {
   accounts?: Account[]
   alerts?: AlertDestination[]
@@ -1009,6 +1066,7 @@ export interface Site {
   processes: Process[]
   rebalance: Record<string, string>
   settings: Record<string, number>
+  silences?: Silence[]
   tokens?: ListedToken[]
 }
 
@@ -1016,6 +1074,7 @@ export interface SiteTarget {
   actions: ('drain' | 'stop' | 'undrain' | 'deactivate' | 'activate' | 'remove')[]
   detail?: string
   dir?: string
+  drives?: Drive[]
   kind: string
   name: string
   space?: Space
@@ -1225,10 +1284,18 @@ export interface UnfitCode {
   pool?: string
 }
 
+export interface Unknown {
+  except?: string[]
+  kind?: string
+  sinceMs?: number
+  subject?: string
+}
+
 export interface Upkeep {
   accounts?: Account[]
   alerts?: AlertDestination[]
   maintenance?: MaintenanceWindow
+  silences?: Silence[]
   tokens?: ListedToken[]
 }
 

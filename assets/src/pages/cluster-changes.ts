@@ -20,7 +20,9 @@ export const settings = (title: string, help: string, fields: Field[], path = 'c
   plan: (value) => preview('PUT', path, Object.fromEntries(fields.map((f) => [f.name, edited(fields, value)(f.name)]))),
 })
 
-const choices = (values: string[]): Record<string, string> => Object.fromEntries(values.map((v) => [v, v]))
+export const named: Field = { name: 'name', label: 'Name', value: '' }
+
+export const choices = (values: string[]): Record<string, string> => Object.fromEntries(values.map((v) => [v, v]))
 const targets = (site: Site, kind?: string): string[] => site.processes.flatMap((p) => p.targets.filter((t) => !kind || t.kind === kind).map((t) => t.name)).sort()
 
 type OSTAction = SiteTarget['actions'][number]

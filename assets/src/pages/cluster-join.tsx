@@ -48,7 +48,7 @@ function Arrival({ command, role, before }: { command: string; role: string; bef
       <Paste text={command} />
       <div class="arrival" role="status">
         {arrived.length === 0 && <Status look="busy" word="Waiting for it to join…" />}
-        {arrived.map((p) => <Status look="ok" word={`${p.node} has arrived.`} />)}
+        {arrived.map((p) => <Status look="ok" word={`${p.name ?? p.node} has arrived.`} />)}
       </div>
     </>
   )

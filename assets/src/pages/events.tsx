@@ -2,6 +2,7 @@ import { Status } from '../components/status'
 import { Table, text, type Column } from '../components/table'
 import { Title } from '../components/verdict'
 import { api, useAnswer } from '../lib/api'
+import { nameOf } from '../lib/feed'
 import { age, moment } from '../lib/format'
 import { choose, here, useChoice } from '../lib/route'
 import type { Events, FsEvent } from '../lib/types'
@@ -36,7 +37,7 @@ export function EventsPage() {
       <Title sub={trouble ? `${trouble.subject} ${trouble.title}.` : 'Evictions, recoveries, nodes that come and go, and every change by a command or on these pages.'}>
         {!answer ? 'Events' : trouble ? `The last trouble listed was ${age(answer.atMs - trouble.atMs)} ago.` : 'No trouble among these events.'}
       </Title>
-      <Table id="events" title="Events" note="newest first" json={json} tools={tools} size={25} rows={answer?.events ?? []} columns={[...eventColumns, text<FsEvent>('Noted by', 170, (e) => e.node)]} empty={problem ?? (answer ? 'Nothing has happened yet.' : 'Reading…')} />
+      <Table id="events" title="Events" note="newest first" json={json} tools={tools} size={25} rows={answer?.events ?? []} columns={[...eventColumns, text<FsEvent>('Noted by', 170, (e) => nameOf(e.node))]} empty={problem ?? (answer ? 'Nothing has happened yet.' : 'Reading…')} />
     </>
   )
 }

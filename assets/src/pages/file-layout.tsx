@@ -58,11 +58,11 @@ function chunksOf(c: Component): { start: number; places: Place[] }[] {
 export function Layout({ file }: { file: Files }) {
   const places = file.components.flatMap((c) => [...placesOf(c), ...parityOf(c)])
   const rank = (target: string): number => (target === 'MDT' ? -1 : Number(target === unplaced))
-  const lanes = [...new Set(places.filter((p) => !p.parity).map((p) => p.target))].sort().sort((a, b) => rank(a) - rank(b))
+  const lanes = [...new Set(places.filter((p) => p.target).map((p) => p.target))].sort().sort((a, b) => rank(a) - rank(b))
   const folder = file.type === 'folder'
   const size = folder ? 0 : (file.size ?? Infinity)
   return (
-    <Table id="layout" title={folder ? 'Layout of new files' : 'Layout'} note={!folder && 'the first chunks of each component; filled ones lie within the file'} json={file} rows={places} columns={file.components.some((c) => c.parity) ? codeColumns : file.components.some((c) => c.copies) ? copyColumns : columns}>
+    <Table id="layout" title={folder ? 'Layout of new files' : 'Layout'} note={!folder && 'the first chunks of each component; filled ones lie within the file, and P is parity'} json={file} rows={places} columns={file.components.some((c) => c.parity) ? codeColumns : file.components.some((c) => c.copies) ? copyColumns : columns}>
       <div class="picture layout" role="img" aria-label={file.components.map((c) => `${rangeOf(c)}: ${patternOf(c)}`).join('; ')}>
         <div class="lanes">{lanes.map((lane) => <div>{lane}</div>)}</div>
         {file.components.map((c) => (
@@ -73,6 +73,9 @@ export function Layout({ file }: { file: Files }) {
               {chunksOf(c).flatMap(({ start, places }, i) => places.map(({ target, stripe }) => (
                 <i class={start < size && target !== unplaced && (stripe?.state ?? 'sync') === 'sync' ? 'filled' : undefined} title={`from ${bytes(start)}: ${target}`} style={{ gridArea: `${lanes.indexOf(target) + 1} / ${i + 1}` }} />
               )))}
+              {parityOf(c).filter((p) => p.target).map(({ target }) => (
+                <i class="parity" title={`parity: ${target}`} style={{ gridArea: `${lanes.indexOf(target) + 1} / ${chunksOf(c).length + 1}` }}>P</i>
+              ))}
             </div>
           </div>
         ))}

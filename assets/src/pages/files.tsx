@@ -22,9 +22,12 @@ const entries: Column<FileEntry>[] = [
   link('Name', 300, (e) => e.name + (e.type === 'folder' ? '/' : ''), (e) => address('files', { path: e.path })),
   text('Type', 80, (e) => e.type),
   figure('Size', (e) => e.size, bytes),
+  text('Owner', 120, (e) => `${e.uid}:${e.gid}`),
   text('Modified', 170, (e) => e.modifiedMs && moment(e.modifiedMs)),
   text('FID', 220, (e) => e.fid),
 ]
+
+const byName = (a: FileEntry, b: FileEntry): number => a.name.localeCompare(b.name, 'en', { numeric: true })
 
 function describe(f: Files): string {
   const size = f.type === 'file' && (f.size === undefined ? 'size known to the OSTs only' : bytes(f.size))
@@ -60,7 +63,7 @@ export function FilesPage() {
       </form>
       {!file && <Waiting problem={problem} />}
       {file?.type === 'folder' && show === 'usage' && <UsageTable path={path} />}
-      {file?.type === 'folder' && show !== 'usage' && <Table id="entries" title="Entries" note={(after || file.next) && 'a part of this folder'} json={file} tools={parts} size={15} rows={file.entries} columns={entries} empty="The folder is empty." />}
+      {file?.type === 'folder' && show !== 'usage' && <Table id="entries" title="Entries" note={(after || file.next) && 'a part of this folder'} json={file} tools={parts} size={15} rows={file.entries.toSorted(byName)} columns={entries} empty="The folder is empty." />}
       {file && file.components.length > 0 && <Layout file={file} />}
     </>
   )

@@ -5,7 +5,7 @@ import { Plots, type Row } from '../components/plots'
 import { figure, link, Table, text, type Column } from '../components/table'
 import { Cell, Verdict } from '../components/verdict'
 import { api, useAnswer } from '../lib/api'
-import { live } from '../lib/feed'
+import { live, nameOf } from '../lib/feed'
 import { age, bytes, count, hitShare, percent, plural, sum } from '../lib/format'
 import { here, useChoice } from '../lib/route'
 import { useStore } from '../lib/store'
@@ -17,7 +17,7 @@ const load = (v: number): string => v.toFixed(2)
 
 const who: Column<HashTable>[] = [
   link('Table', 290, (t) => t.table, (t) => here({ table: keyOf(t) })),
-  text('Node', 170, (t) => (t.stale ? `stale, ${age(t.ageMs ?? 0)}: ${t.node}` : t.node)),
+  text('Node', 170, (t) => (t.stale ? `stale, ${age(t.ageMs ?? 0)}: ${nameOf(t.node)}` : nameOf(t.node))),
 ]
 
 const views: Record<string, Column<HashTable>[]> = {
@@ -66,9 +66,9 @@ export function HashTablesPage() {
     <>
       <Verdict health={view.health} sub={view.more ? `${count(view.more)} smaller tables are left out here; choose a node to see all of its own.` : 'Pick a table to have it drawn. Large tables are counted less often, unless their node is chosen.'}>
         <Cell name="Memory" value={view.bytes ?? sum(current, (t) => t.bytes)} say={bytes}>{`for ${plural(view.entries ?? sum(current, (t) => t.count) ?? 0, 'entry', 'entries')}`}</Cell>
-        <Cell name="Held by empty tables" value={sum(unused, (t) => t.bytes) ?? 0} say={bytes}>{`in ${plural(unused.length, 'empty table')}`}</Cell>
+        <Cell name="Held by empty tables" value={sum(unused, (t) => t.bytes) ?? 0} say={bytes}>{`in ${plural(unused.length, 'empty table')}${view.more ? ' of those listed' : ''}`}</Cell>
         <Cell name="Longest chain" value={deepest?.maxdep}>{deepest && deepest.table}</Cell>
-        <Cell name="Hits" value={hitShare(sum(current, (t) => t.cache_hit), sum(current, (t) => t.cache_miss))} say={percent}>of all searches</Cell>
+        <Cell name="Hits" value={hitShare(sum(current, (t) => t.cache_hit), sum(current, (t) => t.cache_miss))} say={percent}>{view.more ? 'of the searches in the listed tables' : 'of all searches'}</Cell>
       </Verdict>
       <p class="legend">Bars count buckets by the length of their chain. The marks show what an even hash gives at this load.</p>
       {chosen ? <Details of={chosen}>{cards}</Details> : cards}
@@ -90,7 +90,7 @@ function Card({ table: t, chosen }: { table: HashTable; chosen: boolean }) {
   return (
     <section class={`card tone-${t.tone}`} aria-label={t.table} aria-current={chosen}>
       <h2 class="card-title" title={t.help}>{t.table}</h2>
-      <p class="card-sub">{t.node ?? t.name}</p>
+      <p class="card-sub">{nameOf(t.node) ?? t.name}</p>
       {t.distribution && t.chains ? <Chains table={t} counts={t.distribution} classes={t.chains} /> : <p class="chains empty">This table has no chains to count.</p>}
       <dl class="card-facts">
         {fact('Memory', t.bytes, bytes)}

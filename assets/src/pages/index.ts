@@ -1,5 +1,7 @@
 import type { ComponentType } from 'preact'
 import type { Topic } from '../lib/feed'
+import { AccessPage } from './access'
+import { AlertsPage } from './alerts'
 import { ClientsPage } from './clients'
 import { ClusterPage } from './cluster'
 import { EventsPage } from './events'
@@ -23,24 +25,40 @@ export interface Page {
   /** What the page needs from the live feed beside what every page gets. */
   topic?: Topic
   needsLogin?: boolean
+  /** What it shows that only an admin may see. */
+  secret?: string
   component: ComponentType
 }
 
-/** The pages in the order of the navigation. */
-export const pages: Page[] = [
-  { route: '', title: 'Overview', topic: 'health', component: OverviewPage },
-  { route: 'cluster', title: 'Cluster', topic: 'health', needsLogin: true, component: ClusterPage },
-  { route: 'targets', title: 'Targets', topic: 'targets', component: TargetsPage },
-  { route: 'clients', title: 'Clients', topic: 'clients', component: ClientsPage },
-  { route: 'quota', title: 'Quota', component: QuotaPage },
-  { route: 'locks', title: 'Locks', topic: 'locks', component: LocksPage },
-  { route: 'jobs', title: 'Jobs', topic: 'jobs', component: JobsPage },
-  { route: 'recovery', title: 'Recovery', topic: 'recovery', component: RecoveryPage },
-  { route: 'files', title: 'Files', needsLogin: true, component: FilesPage },
-  { route: 'trash', title: 'Trash', needsLogin: true, component: TrashPage },
-  { route: 'snapshots', title: 'Snapshots', needsLogin: true, component: SnapshotsPage },
-  { route: 'events', title: 'Events', component: EventsPage },
-  { route: 'params', title: 'Parameters', component: ParamsPage },
-  { route: 'hashtables', title: 'Hash tables', topic: 'hashtables', component: HashTablesPage },
-  { route: 'profile', title: 'Profile', needsLogin: true, component: ProfilePage },
-]
+/** The navigation. */
+export const groups: Record<string, Page[]> = {
+  State: [
+    { route: '', title: 'Overview', topic: 'health', component: OverviewPage },
+    { route: 'events', title: 'Events', component: EventsPage },
+    { route: 'alerts', title: 'Alerts', topic: 'health', needsLogin: true, component: AlertsPage },
+  ],
+  Machines: [
+    { route: 'cluster', title: 'Cluster', topic: 'health', needsLogin: true, component: ClusterPage },
+    { route: 'targets', title: 'Targets', topic: 'targets', component: TargetsPage },
+    { route: 'clients', title: 'Clients', topic: 'clients', component: ClientsPage },
+    { route: 'recovery', title: 'Recovery', topic: 'recovery', component: RecoveryPage },
+  ],
+  Data: [
+    { route: 'quota', title: 'Quota', component: QuotaPage },
+    { route: 'files', title: 'Files', needsLogin: true, secret: "the names of all users' files", component: FilesPage },
+    { route: 'trash', title: 'Trash', needsLogin: true, secret: "the names of all users' removed files", component: TrashPage },
+    { route: 'snapshots', title: 'Snapshots', needsLogin: true, component: SnapshotsPage },
+  ],
+  Load: [
+    { route: 'locks', title: 'Locks', topic: 'locks', component: LocksPage },
+    { route: 'jobs', title: 'Jobs', topic: 'jobs', component: JobsPage },
+    { route: 'hashtables', title: 'Hash tables', topic: 'hashtables', component: HashTablesPage },
+    { route: 'profile', title: 'Profile', needsLogin: true, secret: 'the inside of running processes', component: ProfilePage },
+  ],
+  Settings: [
+    { route: 'access', title: 'Access', needsLogin: true, component: AccessPage },
+    { route: 'params', title: 'Parameters', component: ParamsPage },
+  ],
+}
+
+export const pages: Page[] = Object.values(groups).flat()

@@ -2,7 +2,7 @@ import { useRef } from 'preact/hooks'
 import { Close } from '../components/choice'
 import { ChangeButton, type Change } from '../components/dialog'
 import { buttons, figure, state, Table, text, type Column } from '../components/table'
-import { api, send } from '../lib/api'
+import { api, send, useAnswer } from '../lib/api'
 import { milliseconds, count } from '../lib/format'
 import type { Asker, LockResource, LockWait, Party } from '../lib/types'
 import { eviction } from './clients'
@@ -40,7 +40,10 @@ const recall = (r: LockResource): Change => ({
 })
 
 /** The granted and the waiting locks of a resource, each drawn over the bytes that it covers. */
-export function Queues({ chosen, now }: { chosen: string; now: LockResource | undefined }) {
+export function Queues({ chosen, now: listed }: { chosen: string; now: LockResource | undefined }) {
+  const cut = listed && listed.granted > listed.holders.length
+  const whole = useAnswer<LockResource>(cut ? api('locks/resource', { node: listed.node ?? '', namespace: listed.namespace, resource: listed.resource }) : null, 2000)
+  const now = listed && { ...listed, ...whole.answer }
   const last = useRef(now)
   const r = (last.current = now ?? last.current)
   const rows: Queued[] = now ? [...now.holders.map((p) => ({ ...p, waits: false })), ...now.waiters.map((p) => ({ ...p, waits: true }))] : []
@@ -72,5 +75,5 @@ export function Queues({ chosen, now }: { chosen: string; now: LockResource | un
     </>
   )
   const note = now ? `${count(now.granted)} granted, ${count(now.waiting)} waiting · ${chosen}` : chosen
-  return <Table id="queues" title={r ? subjectOf(r) : 'Queues'} note={note} tools={tools} steady size={4} rows={rows} columns={columns} empty="Nobody contends for it now." />
+  return <Table id="queues" title={r ? subjectOf(r) : 'Queues'} note={note} tools={tools} steady size={8} rows={rows} columns={columns} empty="Nobody contends for it now." />
 }

@@ -20,13 +20,26 @@ const activity: Row[] = [
 
 const parties = (all: Party[]): string | undefined => [...new Set(all.map((p) => `${p.mode} ${whoOf(p.for ?? p.client, p)}`))].join(', ') || undefined
 
+/** As many parties as fit, and a link to the resource's queues, which have all. */
+function partiesCell(r: LockResource, listed: Party[], all: number) {
+  return (
+    <span class="parties">
+      <span>{parties(listed)}{all > 1 && ', '}</span>
+      {all > 1 && <a href={here({ resource: keyOf(r) })}>all {all}</a>}
+    </span>
+  )
+}
+
+const lockless = (r: LockResource): string | undefined => (r.contended && r.type === 'extent' ? 'lockless: the OST locks for each request' : undefined)
+
 const contended: Column<LockResource>[] = [
-  link('Resource', 290, subjectOf, (r) => here({ resource: keyOf(r) })),
-  text('Lock', 120, (r) => (r.name ? 'name' : r.stripe === undefined ? r.type : `${r.type}, stripe ${r.stripe}`)),
+  link('Resource', 240, subjectOf, (r) => here({ resource: keyOf(r) })),
+  text('Target', 85, (r) => /(MDT|OST)[0-9a-f]{4}/.exec(r.namespace)?.[0] ?? r.namespace),
+  text('Lock', 115, (r) => (r.name ? 'name' : r.stripe === undefined ? r.type : `${r.type}, stripe ${r.stripe}`)),
   figure('Waiting', (r) => r.waiting),
   figure('Conflicts', (r) => r.conflicts),
-  text('Held by', 290, (r) => parties(r.holders) ?? (r.contended && r.type === 'extent' ? 'lockless: the OST locks for each request' : undefined)),
-  text('Wanted by', 290, (r) => parties(r.waiters)),
+  text('Held by', 300, (r) => parties(r.holders) ?? lockless(r), (r) => (r.holders.length > 0 ? partiesCell(r, r.holders, r.granted) : lockless(r))),
+  text('Wanted by', 280, (r) => parties(r.waiters), (r) => partiesCell(r, r.waiters, r.waiting)),
 ]
 
 const name = text<Namespace>('Namespace', 230, (n) => n.namespace + (n.stale ? ` (stale, ${age(n.ageMs ?? 0)})` : ''))
@@ -88,12 +101,12 @@ export function LocksPage() {
     <>
       <Verdict health={locks.health} sub={`${plural(servers.length, 'lock server')}. Pick a resource to see its queues.`}>
         <Cell name="Locks" value={sum(current, (n) => n.lock_count)}>{`on ${plural(sum(current, (n) => n.resource_count) ?? 0, 'resource')}`}</Cell>
-        <Cell name="Directory leases" value={sum(current, (n) => n.lease_count)}>{`for ${plural(sum(current, (n) => n.leased_files) ?? 0, 'file')}, and ${sum(current, (n) => n.exclusive_leases) ?? 0} exclusive`}</Cell>
+        <Cell name="Directory leases" value={sum(current, (n) => n.lease_count)}>{`${plural(sum(current, (n) => n.leased_files) ?? 0, 'file')}, ${sum(current, (n) => n.exclusive_leases) ?? 0} exclusive`}</Cell>
         <Cell name="Waiting" value={waiting}>{locks.waits?.[0] && `the longest for ${age(locks.waits[0].ms)}`}</Cell>
         <SeriesCell name="Granted" series="lockGrant" say={perSecond} />
         <SeriesCell name="Called back" series="lockCallBack" say={perSecond} />
         <SeriesCell name="Had to wait" series="lockWait" say={perSecond} />
-        <Cell name="Evictions" value={sum(current, (n) => n.evictions)}><a href="#/events?kind=eviction">Who, and why</a></Cell>
+        <Cell name="Evictions" value={sum(servers, (n) => n.evictions)}><a href="#/events?kind=eviction">Who, and why</a></Cell>
       </Verdict>
       <Table id="resources" title="Most contended" json={json} steady size={5} rows={locks.resources} columns={contended} empty="No resource was fought over in the last seconds." />
       {chosen && <Details of={chosen}><Queues key={chosen} chosen={chosen} now={locks.resources.find((r) => keyOf(r) === chosen)} /></Details>}

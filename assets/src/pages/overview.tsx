@@ -46,7 +46,7 @@ export function OverviewPage() {
   const json = api('overview')
   const copies = o.redundancy ? newCopies(o.redundancy.status) : 1
   const servers: Column<Node>[] = [
-    text('Server', 240, (n) => n.node ?? n.host),
+    text('Server', 240, (n) => n.name ?? n.node ?? n.host),
     state(() => 'reporting', () => 'ok'),
     text('Roles', 140, (n) => n.roles.join(', ')),
     text('Address', 160, (n) => n.address),

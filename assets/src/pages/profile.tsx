@@ -5,6 +5,7 @@ import { Panel, Waiting } from '../components/panel'
 import { figure, share, Table, text, type Column } from '../components/table'
 import { Title } from '../components/verdict'
 import { api, send } from '../lib/api'
+import { nameOf } from '../lib/feed'
 import { bytes, nanoseconds, percent, sum } from '../lib/format'
 import { choose, useChoice } from '../lib/route'
 import { Store, useStore } from '../lib/store'
@@ -54,7 +55,7 @@ export function ProfilePage() {
   ]
   return (
     <>
-      <Title sub={p ? `${p.node}: ${say(p.root.value)} ${p.kind === 'cpu' ? 'of processor time' : 'allocated'} in ${p.seconds} s` : 'Measures a running server or client for a few seconds.'}>
+      <Title sub={p ? `${nameOf(p.node)}: ${say(p.root.value)} ${p.kind === 'cpu' ? 'of processor time' : 'allocated'} in ${p.seconds} s` : 'Measures a running server or client for a few seconds.'}>
         {!p ? 'Profile' : costs[0] ? `${percent(costs[0].self / p.root.value)} goes to ${costs[0].name}.` : 'The process was idle.'}
       </Title>
       <form class="controls" onSubmit={measure}>

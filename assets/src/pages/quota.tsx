@@ -10,6 +10,9 @@ import { here, useChoice } from '../lib/route'
 import type { Grace, Quota, QuotaID, QuotaShare } from '../lib/types'
 import { graceChange, limitsChange, quotaKinds } from './quota-changes'
 
+/** quotaIDs of package dash. */
+const listedMax = 256
+
 const keyOf = (q: QuotaID): string => `${q.kind}:${q.id}`
 const nameOf = (q: QuotaID): string => `${quotaKinds[q.kind]} ${q.id}${q.name ? ` (${q.name})` : ''}`
 
@@ -29,7 +32,7 @@ const largestColumns: Column<QuotaID>[] = [
   figure('Space', (q) => q.space.used, bytes),
   figure('Inodes', (q) => q.inodes.used),
   share('Of nearest limit', ofNearestLimit, 0.8, 1),
-  text('Note', 240, (q) => (q.missing ? 'or more: a target did not answer' : undefined)),
+  text('Note', 240, (q) => (q.missing ? 'inexact: a target did not answer' : undefined)),
   buttons(110, (q) => q.id !== 0 && <ChangeButton change={limitsChange(q)}>Limit</ChangeButton>),
 ]
 
@@ -37,7 +40,7 @@ const kinds: [string, string][] = [['usr', 'Users'], ['grp', 'Groups'], ['prj', 
 
 const idColumns = (atMs: number): Column<QuotaID>[] => [
   link('Who', 195, (q) => nameOf(q) + (q.default ? ' (default)' : ''), (q) => here({ id: keyOf(q) })),
-  state((q) => (q.tone === 'bad' ? 'at the limit' : q.above ? 'above soft' : q.near ? 'near a limit' : 'has room'), (q) => q.tone),
+  state((q) => (q.tone === 'bad' ? 'at the limit' : q.above ? 'above soft' : q.near ? 'near a limit' : q.missing ? 'not known' : 'has room'), (q) => (q.missing && q.tone === 'ok' ? 'idle' : q.tone)),
   share('Of nearest limit', ofNearestLimit, 0.8, 1),
   figure('Space', (q) => q.space.used, bytes),
   figure('Soft', (q) => q.space.soft || undefined, bytes),
@@ -79,9 +82,9 @@ export function QuotaPage() {
   const one = ids.find((q) => keyOf(q) === chosen)
   return (
     <>
-      <Verdict health={view.health} sub={`${plural(ids.length, 'id')} with limits. Pick one to see its history and its targets.`}>
+      <Verdict health={view.health} sub={`${ids.length < listedMax ? `${plural(ids.length, 'id')} with limits` : `Only the ${listedMax} ids nearest to a limit are listed and counted`}. Pick one to see its history and its targets.`}>
         <Cell name="At a limit" value={ids.filter((q) => q.tone === 'bad').length}>cannot write more</Cell>
-        <Cell name="Near one" value={ids.filter((q) => q.near && q.tone !== 'bad').length}>over 80 % or a soft limit</Cell>
+        <Cell name="Near one" value={ids.filter((q) => q.near && q.tone !== 'bad').length}>from 80 % of the nearest</Cell>
         <Cell name="Writes refused" value={view.refused_writes}>with EDQUOT</Cell>
         <Cell name="Creates refused" value={view.refused_creates}>with EDQUOT</Cell>
         <Cell name="Shares asked for" value={view.acquired}>{view.recalls !== undefined && `${count(view.recalls)} taken back`}</Cell>

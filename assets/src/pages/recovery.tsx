@@ -3,7 +3,7 @@ import { Waiting } from '../components/panel'
 import { buttons, figure, state, Table, text, type Column } from '../components/table'
 import { Cell, Verdict } from '../components/verdict'
 import { api, send } from '../lib/api'
-import { live } from '../lib/feed'
+import { live, nameOf } from '../lib/feed'
 import { age, perSecond, plural, sum, seconds } from '../lib/format'
 import { useStore } from '../lib/store'
 import type { Import, RecoveryTarget } from '../lib/types'
@@ -77,7 +77,7 @@ export function RecoveryPage() {
       <Table id="recovery" title="Last recovery" note="clients, then requests" json={json} rows={rows} columns={progress} />
       {missing.length > 0 && <Table id="missing" title="Missing clients" json={json} rows={missing} columns={[text('Client', 250, (m: { client: string }) => m.client), text('Awaited by', 150, (m: { target: string }) => m.target)]} />}
       <Table id="transactions" title="Transactions" json={json} rows={rows} columns={transactions} />
-      <Table id="imports" title="Connections" note="of servers, and those of clients that are down" json={json} rows={troubleFirst(view.imports)} columns={[...importColumns(view.atMs), text<Import>('From', 200, (i) => i.node ?? i.name)]} />
+      <Table id="imports" title="Connections" note="of servers, and those of clients that are down" json={json} rows={troubleFirst(view.imports)} columns={[...importColumns(view.atMs), text<Import>('From', 200, (i) => nameOf(i.node) ?? i.name)]} />
     </>
   )
 }

@@ -42,7 +42,7 @@ export function RedundancyPanels({ of: { status: s, tolerance: t }, json }: { of
           <dl class="headline">
             <Cell name="Disks that can fail" value={known(t.disks)}>{s.counted && `MDT ${t.metadata.disks}, OSTs ${t.data.disks}`}</Cell>
             <Cell name="Servers that can fail" value={known(t.servers)}>{s.counted && `MDS ${t.metadata.servers}, OSS ${t.data.servers}`}</Cell>
-            <Cell name="Redundant files" value={known(two + three)}>{s.counted && `${count(one)} with ${coded ? 'nothing to spare' : 'one copy'}`}</Cell>
+            <Cell name="Redundant files on OSTs" value={known(two + three)}>{s.counted && `${count(one)} with ${coded ? 'nothing to spare' : 'one copy'}; small files lie on the MDT`}</Cell>
             <Cell name="Degraded files" value={s.degraded_files}>{count(s.lost_files)} {coded ? 'unusable' : 'without a copy'}</Cell>
           </dl>
         </div>

@@ -1,8 +1,9 @@
 import { ChangeButton, preview, type Change } from '../components/dialog'
-import { buttons, figure, Table, text, type Column } from '../components/table'
+import { buttons, figure, link, Table, text, type Column } from '../components/table'
 import { Title } from '../components/verdict'
 import { api, useAnswer } from '../lib/api'
 import { bytes, moment, plural } from '../lib/format'
+import { address } from '../lib/route'
 import type { ScheduleChange, SnapshotRow, Snapshots } from '../lib/types'
 
 const classes = { minutely: 'Minutely', hourly: 'Hourly', daily: 'Daily', weekly: 'Weekly', monthly: 'Monthly' }
@@ -32,7 +33,7 @@ const reschedule = (s: Snapshots): Change => ({
 })
 
 const columns: Column<SnapshotRow>[] = [
-  text('Name', 260, (s) => s.name),
+  link('Name', 260, (s) => s.name, (s) => address('files', { path: `/.snapshots/${encodeURIComponent(s.name)}` })),
   text('Made', 165, (s) => s.madeMs, (s) => moment(s.madeMs)),
   text('Class', 90, (s) => s.class),
   figure('Space', (s) => s.bytes, bytes),
@@ -66,7 +67,7 @@ export function SnapshotsPage() {
       <Table
         id="snapshots"
         title="Snapshots"
-        note="newest first; Space is what no newer one has"
+        note="an admin can pick one to browse it; Space is what no newer one has"
         json={s ?? {}}
         size={20}
         rows={s?.snapshots.toReversed() ?? []}

@@ -4,7 +4,7 @@ import { Plots, type Row } from '../components/plots'
 import { figure, link, share, state, Table, text, type Column } from '../components/table'
 import { Cell, Verdict } from '../components/verdict'
 import { api } from '../lib/api'
-import { live } from '../lib/feed'
+import { live, nameOf } from '../lib/feed'
 import { age, bytes, fullness, milli, moment, nanoseconds, percent, permille, perSecond, rate } from '../lib/format'
 import { address, useChoice } from '../lib/route'
 import { useStore } from '../lib/store'
@@ -79,7 +79,7 @@ const damage: Column<Damaged & { target: string }>[] = [
 ]
 
 const machines: Column<TargetCard>[] = [
-  text('Server', 240, (t) => t.node ?? t.host),
+  text('Server', 240, (t) => nameOf(t.node) ?? t.host),
   figure('CPU', (t) => t.machine?.cpuPermille, permille),
   figure('Waiting for disk', (t) => t.machine?.iowaitPermille, permille),
   figure('Load', (t) => t.machine?.loadMilli, milli),

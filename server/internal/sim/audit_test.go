@@ -222,6 +222,7 @@ func (r *run) finish() {
 		r.fail(spaceKept, "%v after everything was removed, this is in use: %v", patience, kept)
 	}
 	r.checkIsClean()
+	r.awaitAlertsEnded()
 }
 
 func (r *run) checkIsClean() {

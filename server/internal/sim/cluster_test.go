@@ -58,6 +58,7 @@ type cluster struct {
 	network     *simnet.Network
 	diskLatency time.Duration
 	random      *rand.Rand // for what a power cut loses
+	alerts      alertJudge
 
 	hosts     []*host // the servers' hosts that are part of the cluster
 	addresses int     // how many have been given out
@@ -195,6 +196,8 @@ func (c *cluster) start(services ...*service) {
 				c.fail(serverFailed, "%s does not start: %v", s.name, err)
 			}
 			s.running = p
+			c.alerts.started(s)
+			go c.alerts.watch(c.history, p)
 			go c.watch(s, p)
 		})
 	}
@@ -235,6 +238,7 @@ func (c *cluster) stop(how stopKind, services ...*service) {
 	for _, s := range services {
 		s.running.abandon(how)
 		s.running = nil
+		c.alerts.stopped(s)
 	}
 }
 

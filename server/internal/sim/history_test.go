@@ -40,6 +40,7 @@ const (
 	snapshotsBlamed violation = "health reports damage until snapshots that are readable are destroyed"
 	quotaExceeded   violation = "a quota limit is exceeded"
 	neverHeals      violation = "the cluster does not heal"
+	wrongAlert      violation = "the alerts are not true"
 	checkFinds      violation = "check finds something"
 	spaceKept       violation = "space does not return"
 	hang            violation = "a hang"

@@ -45,6 +45,7 @@ func (s scenario) shape() shape {
 func scenarios() map[string]scenario {
 	return map[string]scenario{
 		"del_ost keeps what parity can read":             {hosts: 3, trash: true, run: (*run).deleteOSTUnderRemovedFiles},
+		"a lasting fault is one alert":                   {hosts: 5, run: (*run).alertOnce},
 		"failed truncate changes nothing":                {hosts: 3, run: (*run).truncateWithoutRoom},
 		"refused change keeps the mtime":                 {hosts: 3, run: (*run).refuseChanges},
 		"truncate outlasts its reservation":              {hosts: 3, run: (*run).loseReservation},

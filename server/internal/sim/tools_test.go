@@ -182,7 +182,10 @@ func (p *process) targets() (view []health.TargetReport, err error) {
 }
 
 // health is lctl health, without what only a dashboard collects from the clients.
-func (p *process) health() health.Report {
+func (p *process) health() health.Report { return health.Check(p.view(), &health.Details{}) }
+
+// view is what health is made from.
+func (p *process) view(imports ...health.Import) *health.Cluster {
 	now := time.Now()
 	view, err := p.targets()
 	c := health.NewCluster(fsName, view, now, now)
@@ -192,8 +195,8 @@ func (p *process) health() health.Report {
 	if group := p.Replicas(); !group.Alone() {
 		c.Group = &group
 	}
-	c.SetCopies(health.CopiesOf(new(p.Redundancy()), nil), c.Group)
-	return health.Check(c, &health.Details{})
+	c.SetCopies(health.CopiesOf(new(p.Redundancy()), imports), c.Group)
+	return c
 }
 
 // sentences are a report's findings on one line.

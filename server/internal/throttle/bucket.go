@@ -73,6 +73,13 @@ func matchesJob(pattern, job string) bool {
 	return matches
 }
 
+// backlog is the time until the debt is paid. It is negative without one.
+func (b *bucket) backlog() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Until(b.paidAt)
+}
+
 // take charges a cost, and returns when it is paid. It takes nothing and returns false while the debt is above debtMax.
 func (b *bucket) take(cost Cost) (wait time.Duration, taken bool) {
 	b.mu.Lock()

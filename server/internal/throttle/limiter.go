@@ -2,7 +2,9 @@ package throttle
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -47,8 +49,19 @@ func New(r *stats.Registry, path string) *Limiter {
 	l.rules.Store(new(ruleSet))
 	if r != nil {
 		l.waits = r.Counter(path+".limit_waits", "Requests that were over a limit of lctl limit_add.")
+		r.Text(path+".limit_backlog", "The limits that hold requests back, each with the milliseconds that a new request would wait.", l.backlogs)
 	}
 	return l
+}
+
+func (l *Limiter) backlogs() string {
+	var lines []string
+	for _, b := range l.buckets() {
+		if ms := b.backlog().Milliseconds(); ms > 0 {
+			lines = append(lines, fmt.Sprintf("%s: %d", b.rule.Name, ms))
+		}
+	}
+	return strings.Join(lines, "\n")
 }
 
 // Active reports whether there is any rule, by one atomic load.

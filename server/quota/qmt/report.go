@@ -21,7 +21,7 @@ func (m *Master) settle(id quota.ID, u *usage) error {
 	space, inodes := m.graceOf(e.id.Kind, 0), m.graceOf(e.id.Kind, 1)
 	e.mu.Lock()
 	was := e.limits
-	if !u.missing || u.bytes > was.space.Soft {
+	if !u.missing || u.bytes-u.assumed > was.space.Soft {
 		e.limits.space = was.space.Settle(u.bytes, now, space)
 	}
 	e.limits.inodes = was.inodes.Settle(u.inodes, now, inodes)
@@ -52,13 +52,13 @@ func (m *Master) Near(ctx context.Context, count int) ([]*wirepb.QuotaReport, er
 	m.mu.RUnlock()
 	all := make([]full, 0, len(ids))
 	part := func(used int64, l quota.Limit) float64 {
-		if l.Soft > 0 && used > l.Soft { // It comes before all that are within their limits, however far its hard limit is.
+		if l.Soft > 0 { // It is the nearer one, however far the hard limit is.
 			return float64(used) / float64(l.Soft)
 		}
 		if most := l.Most(m.now()); most != quota.Unlimited {
 			return float64(used) / float64(max(most, 1))
 		}
-		return float64(used) / float64(max(l.Soft, 1)) * float64(min(l.Soft, 1))
+		return 0
 	}
 	for some := range slices.Chunk(ids, reportsMax) {
 		for i, u := range m.usage(ctx, some) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/server/quota"
 )
 
@@ -139,11 +140,9 @@ const tickEvery = time.Second
 
 // tick looks at the entries whose grace time runs.
 func (m *Master) tick() {
-	t := time.NewTicker(tickEvery)
-	defer t.Stop()
 	for {
 		select {
-		case <-t.C:
+		case <-cadence.Next(tickEvery):
 		case <-m.ctx.Done():
 			return
 		}

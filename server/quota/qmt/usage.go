@@ -14,6 +14,8 @@ type usage struct {
 	bytes, inodes int64
 	targets       []*wirepb.QuotaTarget
 	missing       bool
+	// assumed is the part of bytes that stands in for the OSTs that did not answer.
+	assumed int64
 }
 
 // usage asks all OSTs what the ids use, side by side, until ctx ends.
@@ -61,9 +63,28 @@ func (u *usage) add(m *Master, id quota.ID, slaves []Slave, share func(n int) *w
 			t.Bytes, t.GrantedBytes, t.Inodes = r.Used, min(r.Share, quota.Unlimited), r.Objects
 		} else {
 			t.Missing, u.missing = true, true
+			charged := m.chargedFor(id, s.Number())
+			u.bytes += charged
+			u.assumed += charged
+			t.Bytes, t.GrantedBytes = uint64(charged), uint64(charged)
 		}
 		u.targets = append(u.targets, t)
 	}
+}
+
+// chargedFor is what an OST that does not answer counts with against an id's limit: all of its share.
+func (m *Master) chargedFor(id quota.ID, ost uint32) int64 {
+	m.mu.RLock()
+	e := m.entries[id]
+	m.mu.RUnlock()
+	if e == nil {
+		return 0
+	}
+	h := e.heldBy(ost)
+	if h.share >= quota.Unlimited {
+		return h.used
+	}
+	return max(h.share, h.used)
 }
 
 // users lists the ids of a kind from first on that use something, on any target, or have limits: at most count of them, in their order.

@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/alert"
+	"github.com/strakefs/strake/internal/cadence"
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/membership"
 )
@@ -16,36 +17,39 @@ import (
 const (
 	ledgerDocument = "alerts"
 	watchEvery     = 5 * time.Second
+	// firstWatch is early, so that an MDS which keeps crashing can say so.
+	firstWatch = time.Second
 )
 
 func (m *Manager) origin() alert.Origin {
 	return alert.Origin{FSName: m.o.FSName, Node: m.o.Node.Replicas().Self}
 }
 
-// Undelivered returns the destinations whose last delivery by the leader has failed, if that is this process.
+// Undelivered returns the destinations whose last delivery by the leader has failed, or that have refused a message, if this process leads.
 func (m *Manager) Undelivered() []alert.Listed {
-	all := m.shared.Load().List(m.mirror.current().Destinations)
-	return slices.DeleteFunc(all, func(d alert.Listed) bool { return d.Problem == "" })
+	all := m.shared.Load().List(m.mirror.current().destinations())
+	return slices.DeleteFunc(all, func(d alert.Listed) bool { return d.Problem == "" && health.RecentRefusal(&d, time.Now()) == nil })
 }
+
+// Silences returns those that are in force.
+func (m *Manager) Silences() alert.Silences { return m.mirror.current().Silences.Current(time.Now()) }
 
 // watch sends the alerts that are this process's to send, until ctx ends.
 func (m *Manager) watch(ctx context.Context) {
 	own := alert.NewWatcher(m.o.OwnLedger, m.o.Log)
 	var election uint64 // the one after which the shared ledger was loaded
-	tick := time.NewTicker(watchEvery)
-	defer tick.Stop()
-	for {
+	for tick := time.After(firstWatch); ; tick = cadence.Next(watchEvery) {
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}
 		group, leads := m.o.Node.Replicas(), m.o.Node.HasMDT()
 		if !leads {
-			m.shared.Store(nil)
+			m.shared.Swap(nil).Stop()
 		} else if m.shared.Load() == nil || group.ElectionCount != election {
 			m.mirror.refresh(ctx)
-			m.shared.Store(alert.NewWatcher(sharedLedger{m.o.Documents}, m.o.Log))
+			m.shared.Swap(alert.NewWatcher(sharedLedger{m.o.Documents}, m.o.Log)).Stop()
 			election = group.ElectionCount
 		}
 		known := m.mirror.last.Load()
@@ -54,29 +58,20 @@ func (m *Manager) watch(ctx context.Context) {
 		}
 		var report health.Report
 		served := leads || (group.Serving && !group.Alone())
-		if len(known.Destinations) > 0 && (leads || !served) {
+		if len(known.destinations()) > 0 && (leads || !served) {
 			report = m.o.Health(ctx)
 		}
 		if leads {
-			m.shared.Load().Step(ctx, observationOf(m.origin(), &report), known.Destinations)
+			o := report.Observation(m.origin(), time.Now())
+			o.Silences = known.Silences
+			m.shared.Load().Step(ctx, o, known.destinations())
 		}
-		o := &alert.Observation{Origin: m.origin(), Now: time.Now(), Partial: !served}
+		o := &alert.Observation{Origin: m.origin(), Now: time.Now(), Partial: !served, Silences: known.Silences}
 		if !served && speaksFor(&group) {
 			o.Findings = []admin.Finding{report.NotServed(&group)}
 		}
-		own.Step(ctx, o, known.Destinations)
+		own.Step(ctx, o, known.destinations())
 	}
-}
-
-// observationOf is the leader's. While it cannot read the state of the file system, all else that it finds is outdated.
-func observationOf(origin alert.Origin, r *health.Report) *alert.Observation {
-	o := &alert.Observation{Origin: origin, Now: time.Now(), Findings: r.Health.Findings}
-	o.Partial = r.Redundancy == nil || !r.Redundancy.Status.Counted
-	isBlind := func(f admin.Finding) bool { return f.Kind == admin.KindMGSUnreachable }
-	if i := slices.IndexFunc(o.Findings, isBlind); i >= 0 {
-		o.Findings = o.Findings[i : i+1]
-	}
-	return o
 }
 
 // speaksFor reports whether a replica is the one that sends the alert for all that hear each other without a leader.

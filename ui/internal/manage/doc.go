@@ -3,7 +3,7 @@
 //
 // Words:
 //
-//   - settings: the accounts and the alert destinations. They are one document of the MGS, which the leader changes.
+//   - settings: the accounts, the alert destinations and the silences. They are two documents of the MGS, which the leader changes.
 //   - mirror: a process's copy of the settings in memory. It follows the leader, so that logins and alerts need no disk and no majority.
 //
 // Invariant: a Reply holds no hash, no password and no webhook's path.

@@ -36,6 +36,11 @@ const (
 	AddDestination    Verb = "alert-add"
 	RemoveDestination Verb = "alert-remove"
 	TestDestination   Verb = "alert-test"
+	// addExtended is AddDestination under a word that release 0.3.0 refuses, since it would drop the extensions.
+	addExtended Verb = "alert-add-extended"
+	// AddSilence and RemoveSilence are about Request.Silence. The leader sets its end by Request.For.
+	AddSilence    Verb = "alert-silence"
+	RemoveSilence Verb = "alert-unsilence"
 	// Maintain carries out Request.Maintenance.
 	Maintain Verb = "maintenance"
 )
@@ -46,10 +51,21 @@ type Request struct {
 	Account     account.Account   `json:"account,omitzero"`
 	Destination alert.Destination `json:"destination,omitzero"`
 	Maintenance maintenance.Order `json:"maintenance,omitzero"`
+	Silence     alert.Silence     `json:"silence,omitzero"`
+	For         time.Duration     `json:"for,omitempty"`
 	// Preview checks a change of the settings, and does not make it.
 	Preview bool `json:"preview,omitempty"`
 	// By names who asks. The process that receives the request fills this in.
 	By string `json:"by,omitempty"`
+}
+
+// Adding returns the request that adds a destination.
+func Adding(d alert.Destination) Request {
+	d.Grouped = d.Webhook != ""
+	if d.IsExtended() {
+		return Request{Verb: addExtended, Destination: d}
+	}
+	return Request{Verb: AddDestination, Destination: d}
 }
 
 // Reply has the settings after any request but Maintain, and Verdict after that.
@@ -57,6 +73,9 @@ type Reply struct {
 	Accounts     []account.Listed    `json:"accounts"`
 	Destinations []alert.Listed      `json:"destinations"`
 	Verdict      maintenance.Verdict `json:"verdict,omitzero"`
+	Silences     alert.Silences      `json:"silences,omitempty"`
+	// Silenced counts the present findings that the silence of an AddSilence selects.
+	Silenced int `json:"silenced,omitempty"`
 	// Node is the replica that has sent a test.
 	Node string `json:"node,omitempty"`
 }
@@ -161,16 +180,32 @@ func (m *Manager) Do(ctx context.Context, q Request) (r Reply, err error) {
 	default:
 		err = m.o.Node.AskLeader(ctx, verbRequest, q, &r)
 	}
+	if q.Verb == AddSilence && err == nil {
+		for _, f := range m.o.Health(ctx).Health.Findings {
+			if q.Silence.Selects(&f) {
+				r.Silenced++
+			}
+		}
+	}
 	return r, err
 }
 
+// testTime bounds a test, for which a command waits a minute.
+const testTime = 45 * time.Second
+
 func (m *Manager) sendTest(ctx context.Context, q *Request) error {
 	m.mirror.refresh(ctx)
-	d, err := m.mirror.current().Destinations.Find(q.Destination.Name)
+	d, err := m.mirror.current().destinations().Find(q.Destination.Name)
 	if err != nil || q.Preview {
 		return err
 	}
-	if err := d.Send(ctx, m.origin().TestMessage(q.By, time.Now())); err != nil {
+	ctx, cancel := context.WithTimeout(ctx, testTime)
+	defer cancel()
+	err = d.Send(ctx, m.origin().TestMessage(q.By, time.Now()))
+	if err != nil && ctx.Err() != nil {
+		return status.Errorf(status.TimedOut, "%s has not confirmed the test from %s within %v", d.Name, m.origin().Node, testTime)
+	}
+	if err != nil {
 		return status.Errorf(status.Refused, "%s has not got the test from %s: %v", d.Name, m.origin().Node, err)
 	}
 	return nil
@@ -199,7 +234,7 @@ func (m *Manager) serve(ctx context.Context, q *Request) (*Reply, error) {
 			m.mirror.refresh(ctx)
 		}
 	}
-	return &Reply{Accounts: s.Accounts.List(), Destinations: m.shared.Load().List(s.Destinations)}, nil
+	return &Reply{Accounts: s.Accounts.List(), Destinations: m.shared.Load().List(s.destinations()), Silences: s.Silences.Current(time.Now())}, nil
 }
 
 // change applies a request, and describes it for the audit.
@@ -218,12 +253,25 @@ func (s *settings) change(q *Request) (subject, title string, err error) {
 			return subject, "has got a new token", err
 		}
 		return subject, "has got a new password", err
-	case AddDestination:
-		s.Destinations, err = s.Destinations.Add(d)
+	case AddDestination, addExtended:
+		if q.Verb == addExtended && !d.IsExtended() {
+			return "", "", status.Errorf(status.Invalid, "the MDS of this host is too old for such a destination: restart it with this build")
+		}
+		all, err := s.destinations().Add(d)
+		s.setDestinations(all)
 		return "alert destination " + d.Name, "was added: " + d.Listed().To, err
 	case RemoveDestination:
-		s.Destinations, err = s.Destinations.Remove(d.Name)
+		all, err := s.destinations().Remove(d.Name)
+		s.setDestinations(all)
 		return "alert destination " + d.Name, "was removed", err
+	case AddSilence:
+		now := time.Now().UTC()
+		added := alert.Silence{Kind: q.Silence.Kind, Subject: q.Silence.Subject, Until: now.Add(q.For), By: q.By}
+		s.Silences, err = s.Silences.Add(added, now)
+		return "alert " + added.String(), "was silenced until " + added.Until.Format(time.RFC3339), err
+	case RemoveSilence:
+		s.Silences, err = s.Silences.Remove(q.Silence, time.Now())
+		return "alert " + q.Silence.String(), "is no longer silenced", err
 	}
 	return "", "", status.Errorf(status.Invalid, "unknown request %.40q: take this command and the server from one build", q.Verb)
 }

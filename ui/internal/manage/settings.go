@@ -1,9 +1,11 @@
 package manage
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -13,35 +15,81 @@ import (
 
 const (
 	settingsDocument = "settings"
+	alertingDocument = "alerting"
 	// mirrorEvery is how long a follower may go on showing pages to an account that was removed.
 	mirrorEvery = 5 * time.Second
 	refreshTime = 2 * time.Second
 )
 
-// settings is the JSON of the document.
+// settings is the JSON that followers get.
 type settings struct {
+	basics
+	alerting
+}
+
+// basics is the JSON of settingsDocument.
+type basics struct {
 	Accounts     account.Book       `json:"accounts,omitempty"`
 	Destinations alert.Destinations `json:"destinations,omitempty"`
 }
 
+// alerting is the JSON of alertingDocument. It is apart, because a leader of release 0.3.0 drops the keys that it does not know from
+// settingsDocument, and would send mail without a destination's TLS policy.
+type alerting struct {
+	Extended alert.Destinations `json:"extendedDestinations,omitempty"`
+	Silences alert.Silences     `json:"silences,omitempty"`
+}
+
+// destinations returns those of both documents. If an older leader has given a name out again, its destination counts.
+func (s *settings) destinations() alert.Destinations {
+	all := slices.Clone(s.Destinations)
+	for _, d := range s.Extended {
+		if _, err := all.Find(d.Name); err != nil {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+func (s *settings) setDestinations(all alert.Destinations) {
+	s.Destinations = slices.DeleteFunc(slices.Clone(all), alert.Destination.IsExtended)
+	s.Extended = slices.DeleteFunc(all, func(d alert.Destination) bool { return !d.IsExtended() })
+}
+
+// documents has the part of the settings that each document holds.
+func (s *settings) documents() map[string]any {
+	return map[string]any{settingsDocument: &s.basics, alertingDocument: &s.alerting}
+}
+
 func readSettings(d Documents) (*settings, error) {
 	s := new(settings)
-	text, err := d.Read(settingsDocument)
-	if text != nil {
-		err = json.Unmarshal(text, s)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("reading the accounts and alert destinations: %w", err)
+	for name, part := range s.documents() {
+		text, err := d.Read(name)
+		if text != nil {
+			err = json.Unmarshal(text, part)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("reading the accounts and alert destinations: %w", err)
+		}
 	}
 	return s, nil
 }
 
+// writeSettings needs no transaction, since a request changes one of the documents.
 func writeSettings(ctx context.Context, d Documents, s *settings) error {
-	text, err := json.Marshal(s)
-	if err != nil {
-		return err
+	for name, part := range s.documents() {
+		text, err := json.Marshal(part)
+		if err != nil {
+			return err
+		}
+		if stored, err := d.Read(name); err == nil && cmp.Or(string(stored), "{}") == string(text) {
+			continue
+		}
+		if err := d.Write(ctx, name, text); err != nil {
+			return err
+		}
 	}
-	return d.Write(ctx, settingsDocument, text)
+	return nil
 }
 
 // mirror keeps the settings in memory.
