@@ -42,7 +42,7 @@ var floors = map[string]place{
 	"internal/space": {floor: 0}, "internal/longlock": {floor: 0}, "internal/simnet": {floor: 0}, "internal/simdisk": {floor: 0},
 	// The model shares no code with the product: on floor 0 it can import none.
 	"server/internal/sim/model": {floor: 0}, "server/internal/sim": {floor: 7},
-	"internal/phrase": {floor: 0}, "internal/cadence": {floor: 0}, "internal/health": {floor: 5},
+	"internal/phrase": {floor: 0}, "internal/testport": {floor: 0}, "internal/cadence": {floor: 0}, "internal/health": {floor: 5},
 	"internal/admin":      {floor: 0, beside: []string{"fs/fid", "fs/status"}},
 	"internal/atomicfile": {floor: 0}, "internal/disks": {floor: 0, beside: []string{"internal/atomicfile"}},
 	"internal/mountpoint": {floor: 0, beside: []string{"fs/mounttab", "internal/fusermount"}},

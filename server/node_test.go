@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/testport"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/mgs"
@@ -82,15 +83,7 @@ func view(t *testing.T, n *server.Node, count int) *wirepb.Config {
 }
 
 // freePort is a TCP address that nobody listened on a moment ago.
-func freePort(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
+func freePort(t *testing.T) string { return testport.Loopback(t) }
 
 // TestLayouts starts and stops a file system in each way to spread its roles, twice on the same data: indices and
 // identity stay, and no goroutine is left.

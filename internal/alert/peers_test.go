@@ -6,7 +6,6 @@ import (
 	"encoding/pem"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -18,6 +17,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/testport"
 )
 
 // These tests need Debian's postfix, sasl2-bin, libsasl2-modules, prometheus and prometheus-alertmanager.
@@ -42,13 +42,6 @@ func runProgram(t *testing.T, input string, args ...string) {
 	if out, err := c.CombinedOutput(); err != nil {
 		t.Fatalf("%q: %v: %s", args, err, out)
 	}
-}
-
-func freeAddress(t *testing.T) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	defer listener.Close()
-	return listener.Addr().String()
 }
 
 const postfixMain = `compatibility_level = 3.6
@@ -114,7 +107,7 @@ func TestMailReachesPostfix(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("Postfix needs root")
 	}
-	relay, submission, implicit := freeAddress(t), freeAddress(t), freeAddress(t)
+	relay, submission, implicit := testport.Loopback(t), testport.Loopback(t), testport.Loopback(t)
 	queue := startPostfix(t, relay, submission, implicit)
 	taken := 0
 	send := func(d Destination, by, wantErr string) {
@@ -169,7 +162,7 @@ func firing(t *testing.T, url string) (list []string) {
 func TestAlertsReachAlertmanager(t *testing.T) {
 	const program = "prometheus-alertmanager"
 	need(t, program)
-	dir, address := t.TempDir(), freeAddress(t)
+	dir, address := t.TempDir(), testport.Loopback(t)
 	url := "http://" + address
 	must(t, os.WriteFile(dir+"/config", []byte("route: {receiver: none}\nreceivers: [{name: none}]\n"), 0o600))
 	start := func() (stop func()) {

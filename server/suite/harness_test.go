@@ -35,7 +35,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -51,6 +50,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/internal/mountpoint"
+	"github.com/strakefs/strake/internal/testport"
 	"github.com/strakefs/strake/server/forgetfs"
 	"golang.org/x/sys/unix"
 )
@@ -1133,34 +1133,8 @@ func isMounted(dir string) bool {
 	return false
 }
 
-// Ports are tried in turn, so that parallel tests never get the same one.
-var (
-	firstPort  = rand.IntN(1 << 20)
-	portsTried atomic.Int64
-)
-
-// freePort returns an address of host that nobody listens on. Its port is below those that the kernel gives to connections, one of
-// which would else be in the way a moment later.
-func freePort(host string) (string, error) {
-	const least, most = 10_000, 32_000
-	// A child that is forked meanwhile would keep the port until its exec.
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
-	var err error
-	for range 50 {
-		var l net.Listener
-		if l, err = net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(least+(firstPort+int(portsTried.Add(1)))%(most-least)))); err == nil {
-			defer l.Close()
-			// Test processes run side by side. An abstract socket, open until this one ends, claims the port among them.
-			claim, _ := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-			if err = unix.Bind(claim, &unix.SockaddrUnix{Name: "@strake-suite-" + l.Addr().String()}); err == nil {
-				return l.Addr().String(), nil
-			}
-			unix.Close(claim)
-		}
-	}
-	return "", err
-}
+// freePort returns an address of host that nobody listens on.
+func freePort(host string) (string, error) { return testport.Reserve(host) }
 
 // within fails the test when f has not returned in time. f goes on; it must not use t.
 func within(t testing.TB, limit time.Duration, what string, f func() error) {

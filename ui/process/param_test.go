@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strakefs/strake/internal/testport"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/lctl"
 	"github.com/strakefs/strake/ui/param"
@@ -22,15 +22,7 @@ import (
 )
 
 // freePort is an address that a server can listen on.
-func freePort(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
+func freePort(t *testing.T) string { return testport.Loopback(t) }
 
 // pair is an MDS with the MGS and an OSS, two processes but for their memory.
 type pair struct {
