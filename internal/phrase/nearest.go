@@ -29,6 +29,12 @@ func Nearest(word string, names []string) string {
 	if found := slices.Concat(Near(word, names), longer, within(len(word)/3, word, names)); len(found) > 0 {
 		return found[0]
 	}
+	for _, name := range names { // The word may be the mistyped first half of a name.
+		first, _, isCompound := strings.Cut(name, "-")
+		if isCompound && len(word) > 4 && len(Near(word, []string{first})) > 0 {
+			return name
+		}
+	}
 	return ""
 }
 

@@ -116,6 +116,8 @@ func TestCommandLine(t *testing.T) {
 		{name: "command of a tool", args: []string{"strake", "say"}, status: 2, stderr: " say?"},
 		{name: "help of a tool", args: []string{"strake", "lfs", "help", "say"}, stdout: "strake lfs say WORD"},
 		{name: "help of a mistake", args: []string{"strake", "help", "lfs", "sya"}, status: 2, stderr: "did you mean say?"},
+		{name: "help behind a command", args: []string{"strake", "version", "help"}, stdout: "Usage:"},
+		{name: "mistyped start of a flag", args: []string{"strake", "--failrue=a"}, status: 2, stderr: "did you mean --failure-domain?"},
 		{name: "help as a word", args: []string{"lfs", "say", "help"}, stdout: "says help"},
 		{name: "repeated flag", args: []string{"lfs", "say", "x", "-va", "--voice=b"}, status: 2, stderr: "--voice is given more than once"},
 		{name: "repeated list", args: []string{"lfs", "say", "x", "-va", "-va", "--to=a", "--to=b"}, stdout: "says x"},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -25,7 +26,7 @@ func resolve(root *cobra.Command, args []string) (_ []string, err error) {
 	}
 	c, rest, _ := root.Find(args) // Its error is about an unknown command.
 	word := firstWord(c, rest)
-	if c.Name() == "help" || c.HasSubCommands() && word == "help" {
+	if c.Name() == "help" || word == "help" && !takesOperands(c) {
 		i := slices.Index(args, "help")
 		return resolve(root, slices.Concat(args[:i], args[i+1:], []string{"--help"}))
 	}
@@ -33,6 +34,12 @@ func resolve(root *cobra.Command, args []string) (_ []string, err error) {
 		return nil, usageError{unknownCommand(c, word, rest)}
 	}
 	return args, checkRepeats(c, rest)
+}
+
+// takesOperands reports whether a command's usage line has more than its name and optional flags.
+func takesOperands(c *cobra.Command) bool {
+	words := strings.Fields(regexp.MustCompile(`\[-[^]]*]`).ReplaceAllString(c.Use, ""))
+	return !c.HasSubCommands() && len(words) > 1
 }
 
 // scan calls visit for each flag of a command in args, and sets none. It ends at the first mistake, and returns the other words up to there.

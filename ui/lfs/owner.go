@@ -3,10 +3,13 @@ package lfs
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/ui/internal/owners"
 )
@@ -54,6 +57,23 @@ func parseOwner(kind virtual.QuotaKind, text string) (owner, error) {
 	}
 	o.id = id
 	return o, nil
+}
+
+// refuseTwoOwners takes a command's unparsed arguments. The owner behind a second -u would otherwise be read as a path.
+func refuseTwoOwners(c *cobra.Command, args []string) error {
+	args = ownerBehind(args)
+	for _, spellings := range [][]string{{"-u", "--user"}, {"-g", "--group"}, {"-p", "--projid"}} {
+		named := 0
+		for i := 1; i < len(args) && args[i-1] != "--"; i++ {
+			if slices.Contains(spellings, args[i-1]) && !strings.HasPrefix(args[i], "-") {
+				named++
+			}
+		}
+		if named > 1 {
+			return c.FlagErrorFunc()(c, fmt.Errorf("%s is given more than once: run the command for each owner", spellings[0]))
+		}
+	}
+	return nil
 }
 
 // ownOf is the caller's own id of a kind.

@@ -84,6 +84,7 @@ func newQuota() *cobra.Command {
 	}
 	refuseFlags(c, []refusal{{"pool", "", true, "limits for pools come with a later version"}})
 	c.RunE = run(0, -1, func(s *session, args []string) error { return s.quota(f, args) })
+	c.PreRunE = refuseTwoOwners
 	return respelled(c, ownerBehind)
 }
 

@@ -60,6 +60,7 @@ func newSetquota() *cobra.Command {
 		{"reset", "r", false, "usage changes with the files; lctl quota recount counts anew on a server"},
 	})
 	c.RunE = run(1, -1, func(s *session, args []string) error { return f.run(args) })
+	c.PreRunE = refuseTwoOwners
 	return respelled(c, ownerBehind)
 }
 
