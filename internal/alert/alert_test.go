@@ -255,6 +255,7 @@ func TestCheckRefuses(t *testing.T) {
 		"both":         {Name: "a", Webhook: "http://h/hidden", Mail: "a@b", SMTP: "h:25"},
 		"no name":      {Webhook: "http://h/hidden"},
 		"no scheme":    {Name: "a", Webhook: "h/hidden"},
+		"a bad port":   {Name: "a", Webhook: "http://h:99999/hidden"},
 		"no server":    {Name: "a", Mail: "a@b"},
 		"no port":      {Name: "a", Mail: "a@b", SMTP: "h"},
 		"a login":      {Name: "a", Mail: "a@b", SMTP: "me:hidden@h:25"},

@@ -186,3 +186,16 @@ func TestAWebhookOfAnEarlierReleaseGetsOneAlertABody(t *testing.T) {
 		}
 	}
 }
+
+func TestDeliveryIsUnknownUntilTheFirstTryEnds(t *testing.T) {
+	first := &sender{running: new(attempt)}
+	w := &Watcher{senders: map[Destination]*sender{{Name: "a"}: first}}
+	undelivered := key{admin.KindAlertUndelivered, "a"}
+	if !w.withUntried(new(Observation)).isUnknown(undelivered) {
+		t.Error("a new leader would end the alert about a destination that it has not reached yet")
+	}
+	first.hasResult = true
+	if w.withUntried(new(Observation)).isUnknown(undelivered) {
+		t.Error("a later try keeps that alert from ending")
+	}
+}

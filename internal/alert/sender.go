@@ -133,6 +133,9 @@ func (s *sender) backOff(m *Message, err error, now time.Time) {
 	if m.ID == "" {
 		s.pause = min(s.pause, repeatEvery)
 	}
+	if asked, ok := errors.AsType[*postponedError](err); ok {
+		s.pause = max(s.pause, asked.pause)
+	}
 	s.retryAt = now.Add(s.pause)
 	s.log.Warn("an alert was not delivered: it is tried again", "in", s.pause.String(), "err", s.problem)
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -66,7 +67,23 @@ func call(ctx context.Context, method, to string, body []byte) error {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusUnprocessableEntity:
 		return fmt.Errorf("%w: %w", errRefused, err)
 	}
-	return err
+	return &postponedError{err, retryAfter(reply.Header.Get("Retry-After"), time.Now())}
+}
+
+// postponedError is a failure with the pause that the receiver asks for, which may be 0.
+type postponedError struct {
+	error
+	pause time.Duration
+}
+
+// retryAfter reads the header of that name (RFC 9110, 10.2.3). It returns at most pauseMax, since an alert must not wait for hours.
+func retryAfter(header string, now time.Time) (pause time.Duration) {
+	if seconds, err := strconv.ParseUint(header, 10, 32); err == nil {
+		pause = time.Duration(seconds) * time.Second
+	} else if at, err := http.ParseTime(header); err == nil {
+		pause = at.Sub(now)
+	}
+	return min(pause, pauseMax)
 }
 
 func withoutURL(err error) error {
