@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -203,6 +204,14 @@ func (n *Node) CertifiedName() string {
 		return ""
 	}
 	return n.trust.guard.Credential().Node
+}
+
+// Name is what commands, findings and the dashboard call this node. It may be empty without TLS.
+func (n *Node) Name() string {
+	if g := n.group(); g != nil {
+		return g.Name()
+	}
+	return cmp.Or(n.CertifiedName(), n.o.Config.NodeName)
 }
 
 // evictRevoked ends the exports of revoked nodes, whose connections are cut already: their locks go to others now, and no recovery waits for them.

@@ -101,6 +101,9 @@ func (k *mgsLink) registerWithin(ctx context.Context, kind uint32, dev *boltdev.
 		Fsname: []byte(l.FSName), Kind: kind, Index: l.Index, Uuid: uuid, FsUuid: fsUUID,
 		Addresses: n.ports.addresses(), Server: []byte(n.server), Proves: true,
 	}
+	if name := n.Name(); name != hostOf(n.server) {
+		q.NodeName = []byte(name)
+	}
 	if kind == mgc.KindOST {
 		q.FailureDomain = []byte(n.osts.domain)
 		q.History = ost.StoredHistory(dev)

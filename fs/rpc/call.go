@@ -58,9 +58,11 @@ type Call struct {
 	replySum uint32    // of ReplyBulk, if summed
 	summed   bool
 	prior    bool
-	limited  bool  // the reply has wire.FlagLimited
-	cost     int64 // charged to its node
-	memory   memoryCharge
+	limited  bool // the reply has wire.FlagLimited
+	// limitTold is how long the request had waited for a limit at its last notice.
+	limitTold time.Duration
+	cost      int64 // charged to its node
+	memory    memoryCharge
 	// worker has begun to serve it; nil for a call that no connection has read.
 	worker *worker
 	// held is 1 when Serve has said ErrHeld and 2 when Finish has run too; whoever comes second gives the call back.

@@ -84,14 +84,23 @@ func (cn *Conn) notice() {
 	if seen[waitUnread] {
 		w.unreadAt.Store(time.Now().UnixNano())
 	}
+	cn.sendNotice(seen[waitLimited], 0)
+}
+
+// sendNotice sends a queue notice, unless another frame is being written. xid is 0 for a notice about the whole connection.
+func (cn *Conn) sendNotice(limited bool, xid wire.XID) (sent bool) {
 	var frame [wire.HeaderSize]byte
-	h := wire.Header{Flags: wire.FlagReply | wire.FlagQueued, Op: wire.OpPing, Transno: wire.Transno(cn.share.served.Load())}
-	if seen[waitLimited] {
+	h := wire.Header{Flags: wire.FlagReply | wire.FlagQueued, Op: wire.OpPing, XID: xid}
+	if cn.share != nil {
+		h.Transno = wire.Transno(cn.share.served.Load())
+	}
+	if limited {
 		h.Flags |= wire.FlagLimited
 	}
 	h.Put(frame[:], nil)
 	// A reply that is being written is a sign of life too. An error closes the link.
-	_, _ = cn.l.trySend(frame[:], time.Duration(cn.s.bounds.frameTimeout.Load()))
+	sent, _ = cn.l.trySend(frame[:], time.Duration(cn.s.bounds.frameTimeout.Load()))
+	return sent
 }
 
 // ReachDisk says that the request has its locks and its quota, and waits for nothing but the disk until the next env.Env.WillWait.
@@ -130,6 +139,7 @@ func (i *Import) takeNotice(l *link, h *wire.Header) error {
 	i.progress.Store(uint64(h.Transno))
 	if h.Flags&wire.FlagLimited != 0 {
 		i.limitNotices.Add(1)
+		i.table.noteLimited(h.XID)
 	}
 	return nil
 }

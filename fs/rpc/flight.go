@@ -58,6 +58,8 @@ type flight struct {
 	// waitingSince is when its request began, in nanoseconds after the table's epoch; 0 if it is free, or its operation lasts.
 	waitingSince atomic.Int64
 	waitingOp    atomic.Uint32
+	// limitedAt is when a notice has last said that a limit holds it, counted as waitingSince is. Before that, it is about an earlier request.
+	limitedAt atomic.Int64
 
 	// All below guarded by the table's mu.
 	state flightState

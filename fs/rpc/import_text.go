@@ -43,6 +43,7 @@ func (i *Import) register(r *stats.Registry, path string) {
 		return strconv.FormatInt(i.history.lost, 10)
 	})
 	r.Text(path+".oldest_request", "The request that has waited longest for its reply, as YAML; empty if none waits.", i.table.oldestRequest)
+	r.Text(path+".oldest_unlimited_request", "Like oldest_request, of the requests that no rate limit holds.", i.table.oldestUnlimitedRequest)
 	r.Text(path+".import", "The import: target, state, connection, requests, as YAML.", i.text)
 	r.Text(path+".timeouts", "Slowest answers of the target in seconds: now, ever, and in the parts of the time remembered.", i.timeoutsText)
 	seconds := func(name, help string, v interface {

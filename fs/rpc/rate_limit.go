@@ -16,6 +16,12 @@ import (
 // unawareWaitMax bounds the wait of a request whose client does not know wire.FeatureLimits: it would take a longer one for a hanging disk.
 const unawareWaitMax = 2 * time.Second
 
+// A request that a limit holds gets a notice of its own every limitNoticeEvery. Its client believes one for limitNoticeLasts.
+const (
+	limitNoticeEvery = 5 * time.Second
+	limitNoticeLasts = 3 * limitNoticeEvery
+)
+
 // ErrYielded is what Do returns for a request that its Yielder has kept from being sent.
 var ErrYielded = errors.New("rpc: the request has yielded its slot")
 
@@ -32,8 +38,17 @@ func (c *Call) MayLimit() bool {
 // BeginLimitWait says that the request is over a rate limit. EndLimitWait must follow. Precondition: MayLimit.
 func (c *Call) BeginLimitWait() {
 	c.limited = c.Conn.knowsLimits
+	c.limitTold = 0
 	if c.limited && c.memory.share != nil {
 		c.Conn.beginWait(waitLimited)
+	}
+}
+
+// ContinueLimitWait tells the client now and then that a limit holds this request, so that health can tell the wait from a hang.
+func (c *Call) ContinueLimitWait(waited time.Duration) {
+	isDue := c.limited && waited-c.limitTold >= limitNoticeEvery
+	if isDue && c.Conn.sendNotice(true, c.Header.XID) {
+		c.limitTold = waited
 	}
 }
 

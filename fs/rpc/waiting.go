@@ -26,12 +26,34 @@ func (t *table) noteWait(f *flight, now time.Time) {
 	}
 }
 
-// oldestRequest is the parameter oldest_request: the operation and the age in milliseconds, or nothing if no request waits.
-func (t *table) oldestRequest() string {
+// noteLimited takes the xid of a notice with wire.FlagLimited.
+func (t *table) noteLimited(xid wire.XID) {
+	index := uint64(xid) & (indexLimit - 1)
+	if xid == 0 || index >= uint64(len(t.flights)) {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if f := t.flights[index].Load(); f != nil && f.xid == xid {
+		f.limitedAt.Store(int64(time.Since(t.epoch)))
+	}
+}
+
+// oldestRequest is the parameter oldest_request.
+func (t *table) oldestRequest() string { return t.oldestOf(func(*flight) bool { return true }) }
+
+// oldestUnlimitedRequest is the parameter oldest_unlimited_request.
+func (t *table) oldestUnlimitedRequest() string {
+	outdated := int64(time.Since(t.epoch) - limitNoticeLasts)
+	return t.oldestOf(func(f *flight) bool { return f.limitedAt.Load() < max(f.waitingSince.Load(), outdated) })
+}
+
+// oldestOf describes the oldest request that counts: its operation and its age in milliseconds, or nothing if none waits.
+func (t *table) oldestOf(counts func(*flight) bool) string {
 	var oldest *flight
 	var since int64
 	for f := range t.all {
-		if at := f.waitingSince.Load(); at != 0 && (oldest == nil || at < since) {
+		if at := f.waitingSince.Load(); at != 0 && (oldest == nil || at < since) && counts(f) {
 			oldest, since = f, at
 		}
 	}

@@ -55,7 +55,7 @@ const (
 	// of the transno it counts the reads and writes that the target has served. Only a client with FeatureQueueNotice takes it.
 	FlagQueued
 	// FlagLimited marks the reply to a request that was over a rate limit, and a queue notice while such a request waits. Only a client with
-	// FeatureLimits takes it.
+	// FeatureLimits takes it. A notice with an xid says that a limit still holds that very request; release 0.3.0 ignores the xid.
 	FlagLimited
 	flagsEnd
 )

@@ -32,16 +32,22 @@ func Overdue(issued, ends time.Time, ofDashboard bool, now time.Time) []Expiry {
 	return []Expiry{{OfDashboard: ofDashboard, EndsMs: ends.UnixMilli()}}
 }
 
+// The subject of a finding is one of these and the name of a process.
+const (
+	nodeCertificate      = "The certificate of "
+	dashboardCertificate = "The dashboard's certificate on "
+)
+
 func checkCertificates(all []Expiry, now time.Time) (found []admin.Finding) {
 	for _, e := range all[:min(len(all), MaxFindings)] {
 		title := "has expired"
 		if leftMs := e.EndsMs - now.UnixMilli(); leftMs > 0 {
 			title = "expires in " + phrase.Age(leftMs)
 		}
-		f := admin.Warning.Finding(admin.KindCertificate, "The certificate of "+e.Node, title,
+		f := admin.Warning.Finding(admin.KindCertificate, nodeCertificate+e.Node, title,
 			"The node has failed to renew it: its log says why. Without a valid one it can make no new connection.")
 		if e.OfDashboard {
-			f.Subject = "The dashboard's certificate on " + e.Node
+			f.Subject = dashboardCertificate + e.Node
 			f.Remedy = "Renew the files of --http-cert and --http-key. The dashboard reads them again by itself."
 		}
 		found = append(found, f)

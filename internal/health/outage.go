@@ -99,8 +99,8 @@ func (c *Cluster) diskOutage(t *Target) admin.Finding {
 	if t.State == StateFailed {
 		title = "is offline"
 	}
-	if t.Host != "" {
-		title += " on " + t.Host
+	if t.Server != "" {
+		title += " on " + t.Server
 	}
 	if t.Reason != "" {
 		title += ": " + t.Reason
@@ -114,7 +114,7 @@ var serverOf = map[string]string{"MDT": "MDS", "OST": "OSS"}
 
 // serverSubject names the target's server in a finding.
 func (t *Target) serverSubject() string {
-	name := strings.TrimSpace(serverOf[t.Kind] + " " + t.Host)
+	name := strings.TrimSpace(serverOf[t.Kind] + " " + t.Server)
 	if t.Address == "" {
 		return name
 	}
@@ -147,6 +147,8 @@ func (c *Cluster) serverOutage(targets []*Target, runs bool) admin.Finding {
 		}
 		f.Remedy = "A data directory was wiped or replaced, is not mounted, or is missing from --data. " +
 			"If the data still exists, restart the server with it. "
+	case first.Reason == neverHeard:
+		f.Title = "is down: " + neverHeard
 	case first.State == StateUnreachable && first.SinceMs != 0:
 		f.Title = "has been down for " + phrase.Age(max(c.Taken.UnixMilli()-first.SinceMs, 0))
 	default:

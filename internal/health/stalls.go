@@ -26,12 +26,17 @@ const (
 		"Otherwise check its disk, its log and the network to it."
 )
 
-// StalledRequest is a client's oldest request to one target.
+// StalledRequest is a client's oldest request to one target. One that no limit holds goes first.
 type StalledRequest struct {
 	Target    string `json:"target"`
 	Operation string `json:"operation"`
 	WaitedMs  int64  `json:"waitedMs"`
+	// Limited says that the target holds this very request for a rate limit. Clients of release 0.3.0 cannot tell.
+	Limited bool `json:"limited,omitempty"`
 }
+
+// IsLimited returns Limited.
+func (r StalledRequest) IsLimited() bool { return r.Limited }
 
 // Backlog is how long a new request would wait for a rate limit at a target.
 type Backlog struct {
@@ -39,12 +44,6 @@ type Backlog struct {
 	Limit  string `json:"limit"`
 	Ms     int64  `json:"ms"`
 }
-
-// backlogMs is the backlog from which a limit explains a stalled request. It is below StallMs, since reports are some seconds apart.
-const backlogMs = StallMs / 3
-
-// explainedMs is the longest wait that a limit explains. Health does not know whose requests the limit holds, so a longer one may be a hang.
-const explainedMs = 5 * 60 * 1000
 
 // longestBacklog is zero if no request waits for a limit at the target.
 func (c *Cluster) longestBacklog(target string) (longest Backlog) {
@@ -60,8 +59,11 @@ func (c *Cluster) longestBacklog(target string) (longest Backlog) {
 
 // explain turns the finding about a stalled request into a hint, since the administrator has asked for that wait.
 func (b Backlog) explain(stall admin.Finding) admin.Finding {
+	if b.Limit == "" { // The target's report is newer than the client's.
+		return admin.Hint.Finding(admin.KindRateLimit, stallSubject, stall.Title+", because of a rate limit", "lctl limit_list shows the limits.")
+	}
 	return admin.Hint.Finding(admin.KindRateLimit, stallSubject, stall.Title+", where the rate limit "+b.Limit+" holds requests back",
-		"That is no fault if the limit selects the request. To lift the limit: lctl limit_del "+b.Limit)
+		"That is no fault. To lift the limit: lctl limit_del "+b.Limit)
 }
 
 // clientRequest is a StalledRequest with the process that has sent it.
@@ -94,6 +96,7 @@ func (p *Party) client() string {
 // addStalls adds the findings about requests that wait for a reply or for a lock.
 func (c *Cluster) addStalls(h *admin.Health) {
 	requests := c.awaitingReplies()
+	unlimited := slices.DeleteFunc(slices.Clone(requests), clientRequest.IsLimited)
 	var found []admin.Finding
 	for i := range c.Targets {
 		t := &c.Targets[i]
@@ -102,14 +105,15 @@ func (c *Cluster) addStalls(h *admin.Health) {
 			continue
 		}
 		cause := slices.IndexFunc(h.Findings, func(f admin.Finding) bool { return isAbout(&f, t.Name) })
-		mayHang := slices.ContainsFunc(requests, func(r clientRequest) bool { return r.Target == t.Name && r.WaitedMs > explainedMs })
-		if backlog := c.longestBacklog(t.Name); t.serves() && backlog.Ms >= backlogMs && !mayHang {
+		fault, isFault := replyStall(t.Name, unlimited)
+		backlog := c.longestBacklog(t.Name)
+		if t.serves() && !isFault {
 			h.Findings = append(h.Findings, backlog.explain(stall))
 		} else if t.serves() {
 			if backlog.Ms > 0 {
-				stall.Title += ", where requests also wait for the rate limit " + backlog.Limit
+				fault.Title += ", where requests also wait for the rate limit " + backlog.Limit
 			}
-			found = append(found, stall)
+			found = append(found, fault)
 		} else if cause >= 0 {
 			stall.Remedy = "It goes on when the target serves again."
 			h.Findings[cause].Effects = append(h.Findings[cause].Effects, stall)

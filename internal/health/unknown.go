@@ -61,13 +61,7 @@ func (c *Cluster) unknown(d *Details) (list []admin.Unknown) {
 		}
 	}
 	if c.lacksAServer() { // It may have left in order, so that not even its name is known.
-		crashes := admin.Unknown{Kind: admin.KindCrashes}
-		for _, p := range c.Processes {
-			if isServer := p.Replica != "" || len(p.Targets) > 0; isServer && !p.Stale && p.Unreadable == "" {
-				crashes.Except = append(crashes.Except, phrase.Printable(p.subject()))
-			}
-		}
-		list = append(list, crashes, admin.Unknown{Kind: admin.KindCertificate}, admin.Unknown{Kind: admin.KindReportUnreadable})
+		list = append(list, c.unknownOfAbsent()...)
 	}
 	followerStarts := slices.ContainsFunc(d.FollowerBackups, func(f FollowerBackups) bool { return f.justScheduled(c.Now) })
 	if d.Backups == nil || d.Backups.justScheduled(c.Now) || followerStarts {
@@ -77,6 +71,23 @@ func (c *Cluster) unknown(d *Details) (list []admin.Unknown) {
 		list = append(list, admin.Unknown{Kind: admin.KindBackup, Subject: "The metadata"})
 	}
 	return list
+}
+
+// unknownOfAbsent has the kinds that a process reports about itself. They are known only of the processes that are heard.
+func (c *Cluster) unknownOfAbsent() []admin.Unknown {
+	crashes := admin.Unknown{Kind: admin.KindCrashes}
+	certificates := admin.Unknown{Kind: admin.KindCertificate}
+	reports := admin.Unknown{Kind: admin.KindReportUnreadable}
+	for _, p := range c.Processes {
+		isServer := p.Replica != "" || len(p.Targets) > 0 // Thousands of clients would not fit into a report.
+		if !isServer || p.Stale || p.Unreadable != "" {
+			continue
+		}
+		crashes.Except = append(crashes.Except, phrase.Printable(p.subject()))
+		certificates.Except = append(certificates.Except, nodeCertificate+p.Node, dashboardCertificate+p.Node)
+		reports.Except = append(reports.Except, p.Node)
+	}
+	return []admin.Unknown{crashes, certificates, reports}
 }
 
 func (c *Cluster) lacksAServer() bool {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/alert"
 	"github.com/strakefs/strake/internal/maintenance"
@@ -69,20 +70,39 @@ func TestPagesDoNotCallTheUnknownFine(t *testing.T) {
 	}
 }
 
-func TestAWaitForALimitNamesIt(t *testing.T) {
-	for ms, want := range map[int64]admin.Severity{100: admin.Warning, StallMs: admin.Hint} {
-		c := withOST(StateActive, Copies{}, time.Now())
-		c.Processes = []Process{{Stalled: []StalledRequest{{Target: "OST0", WaitedMs: StallMs}}, Backlogs: []Backlog{{"OST0", "slow", ms}}}}
-		if f := Summarize(c).Findings[1]; f.Severity != want || !strings.Contains(f.Title, "rate limit slow") {
-			t.Errorf("with a backlog of %d ms: %+v", ms, f)
-		}
+func TestALimitIsNamedAndHidesNoHang(t *testing.T) {
+	c := withOST(StateActive, Copies{}, time.Now())
+	held := StalledRequest{Target: "OST0", WaitedMs: 20 * StallMs, Limited: true}
+	c.Processes = []Process{{Stalled: []StalledRequest{held}, Backlogs: []Backlog{{"OST0", "slow", StallMs}}}}
+	if f := Summarize(c).Findings[1]; f.Severity != admin.Hint || !strings.Contains(f.Title, "rate limit slow") {
+		t.Errorf("a request that the limit holds: %+v", f)
+	}
+	c.Processes = append(c.Processes, Process{Stalled: []StalledRequest{{Target: "OST0", WaitedMs: StallMs}}})
+	if f := Summarize(c).Findings[1]; f.Severity != admin.Warning || !strings.Contains(f.Title, "30 s") {
+		t.Errorf("another client's request beside it: %+v", f)
 	}
 }
 
-func TestALimitHidesNoHang(t *testing.T) {
-	c := withOST(StateActive, Copies{}, time.Now())
-	c.Processes = []Process{{Stalled: []StalledRequest{{Target: "OST0", WaitedMs: explainedMs + 1}}, Backlogs: []Backlog{{"OST0", "slow", StallMs}}}}
-	if h := Summarize(c); h.Findings[len(h.Findings)-1].Kind != admin.KindRequestStalled {
-		t.Errorf("%+v", h)
+func TestAnOutageHasTheNameOfTheNode(t *testing.T) {
+	stored := &wirepb.Target{Name: []byte("OST0"), Server: []byte("host (pid 7)"), NodeName: []byte("oss1")}
+	now := time.Now()
+	c := NewCluster("fs", []TargetReport{ReportOf(stored, "a:1")}, now, now)
+	if got, want := c.outages()[0].Sentence(), "OSS oss1 (a:1) is down: it has not reported since the MGS started."; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestADeadServerLeavesTheFactsOfOthersKnown(t *testing.T) {
+	c := withOST(StateUnreachable, Copies{}, time.Now())
+	c.Processes = []Process{
+		{Origin: Origin{Node: "alive"}, Server: "alive", Targets: []string{"MDT0"}},
+		{Origin: Origin{Node: "dead", Stale: true}, Server: "dead", Targets: []string{"OST0"}},
+	}
+	unknown := c.unknown(new(Details))
+	for _, kind := range []admin.FindingKind{admin.KindCrashes, admin.KindCertificate, admin.KindReportUnreadable} {
+		u := unknown[slices.IndexFunc(unknown, func(u admin.Unknown) bool { return u.Kind == kind })]
+		if known := strings.Join(u.Except, ","); !strings.Contains(known, "alive") || strings.Contains(known, "dead") {
+			t.Errorf("%s is known of %q", kind, known)
+		}
 	}
 }

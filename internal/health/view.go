@@ -50,6 +50,8 @@ type TargetReport struct {
 
 	// Server is the process that registered it last, as in "oss1 (pid 7)".
 	Server string
+	// NodeName is that of wirepb.Target.
+	NodeName string
 	// FailureDomain is empty for an MDT, and for an OST that does not know mirrors.
 	FailureDomain string
 
@@ -74,11 +76,14 @@ type TargetReport struct {
 	Age time.Duration // since the last report of this target
 }
 
+// neverHeard is the reason of a target of which nobody knows for how long it has been down.
+const neverHeard = "it has not reported since the MGS started"
+
 // ReportOf converts a target of the MGS's view. address is where people reach it. Since stays zero.
 func ReportOf(t *wirepb.Target, address string) TargetReport {
 	r := TargetReport{
 		Name: string(t.Name), Kind: "OST", Index: int(t.Index), State: string(t.State), Reason: string(t.Reason),
-		Address: address, Away: t.Away, Server: string(t.Server), FailureDomain: string(t.FailureDomain),
+		Address: address, Away: t.Away, Server: string(t.Server), NodeName: string(t.NodeName), FailureDomain: string(t.FailureDomain),
 		RolledBack: t.RolledBack, Duplicate: string(t.Duplicate), Age: time.Duration(t.AgeMsec) * time.Millisecond,
 
 		TotalBytes: t.Statfs.GetTotalBytes(), FreeBytes: t.Statfs.GetFreeBytes(), AvailBytes: t.Statfs.GetAvailBytes(),
@@ -99,7 +104,7 @@ func ReportOf(t *wirepb.Target, address string) TargetReport {
 		r.Reason = "its connection to the MGS is gone"
 	case "":
 		r.State = StateUnreachable
-		r.Reason = "it has not reported since the MGS started"
+		r.Reason = neverHeard
 	}
 	return r
 }
@@ -133,6 +138,8 @@ type Target struct {
 	// Down says that the MGS does not hear the target. Stale alone can also mean that this process does not hear the MGS.
 	Down bool   `json:"down,omitempty"`
 	Host string `json:"-"`
+	// Server is the name on its server's card.
+	Server string `json:"-"`
 
 	away           bool   // TargetReport.Away
 	namesOnly      bool   // TargetReport.NamesOnly
@@ -181,6 +188,7 @@ func newTarget(r *TargetReport, passed time.Duration) Target {
 		FailureDomain: phrase.Printable(r.FailureDomain), Host: phrase.Printable(withoutPID(r.Server)), away: r.Away, namesOnly: r.NamesOnly,
 		purgeableBytes: r.PurgeableBytes,
 	}
+	t.Server = cmp.Or(phrase.Printable(r.NodeName), t.Host)
 	if !r.Since.IsZero() {
 		t.SinceMs = r.Since.UnixMilli()
 	}

@@ -51,7 +51,7 @@ func (m *MGS) register(ctx context.Context, e *env.Env, s *session, q *wirepb.Re
 		pb = &wirepb.Target{
 			Name: []byte(TargetName(m.o.FSName, key.kind, key.index)), Kind: key.kind, Index: key.index,
 			Uuid: bytes.Clone(q.Uuid), Addresses: cloneAll(q.Addresses), Active: rec.pb == nil || rec.pb.Active, Server: bytes.Clone(q.Server), Node: node,
-			FailureDomain: bytes.Clone(q.FailureDomain),
+			FailureDomain: bytes.Clone(q.FailureDomain), NodeName: bytes.Clone(q.NodeName),
 		}
 		if err := m.checkRoomLocked(rec, pb); err != nil {
 			return nil, err
@@ -104,7 +104,7 @@ func (m *MGS) checkRegister(q *wirepb.RegisterRequest) error {
 		return status.Errorf(status.Protocol, "mgs: a target's uuid of %d bytes, want 16", len(q.Uuid))
 	case !isParamText(string(q.FailureDomain), domainMax):
 		return status.Errorf(status.Protocol, "mgs: a failure domain has at most %d printable bytes", domainMax)
-	case len(q.Addresses) > addressesMax || slices.ContainsFunc(q.Addresses, long) || len(q.Server) > serverMax:
+	case len(q.Addresses) > addressesMax || slices.ContainsFunc(q.Addresses, long) || max(len(q.Server), len(q.NodeName)) > serverMax:
 		return status.Errorf(status.Protocol, "mgs: a target with %d addresses or one of bad length", len(q.Addresses))
 	}
 	return nil

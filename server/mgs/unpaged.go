@@ -18,6 +18,9 @@ func (m *MGS) unpagedLocked(s *session) (*wirepb.Config, error) {
 	if len(m.targets) <= wire.TargetsMax {
 		v := m.viewLocked()
 		m.addSecretsLocked(v, s)
+		for _, t := range v.Targets {
+			t.NodeName = nil // Such a peer does not read it, and it takes room in the one frame.
+		}
 		if v.SizeVT() <= wire.BodyMax {
 			m.noteUnpagedLocked(s)
 			return v, nil

@@ -36,7 +36,7 @@ func (m *MGS) targetLocked(r *record, replicas [][]byte) *wirepb.Target {
 	t := &wirepb.Target{
 		Name: r.pb.Name, Kind: r.pb.Kind, Index: r.pb.Index, Uuid: r.pb.Uuid, Addresses: r.pb.Addresses,
 		Active: r.pb.Active, Server: r.pb.Server, State: []byte(r.state), Instance: r.instance, Node: r.pb.Node,
-		Disk: r.disk, Integrity: r.integrity, FailureDomain: r.pb.FailureDomain,
+		Disk: r.disk, Integrity: r.integrity, FailureDomain: r.pb.FailureDomain, NodeName: r.pb.NodeName,
 		RolledBack: r.rolledBack, Duplicate: r.duplicate(), Away: r.sickness.away,
 	}
 	afterFailover := len(replicas) > 0 && time.Since(m.opened) < returnTime

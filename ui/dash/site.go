@@ -178,7 +178,7 @@ func (s *Server) siteProcesses(o *overview, site *Site) []processView {
 			at = len(servers)
 			servers = append(servers, processView{
 				Node:    cmp.Or(t.Node, t.Address),
-				Name:    cmp.Or(s.feed.cluster.placeOf(t.Name).server, t.Host),
+				Name:    cmp.Or(s.feed.cluster.placeOf(t.Name).server, t.Server),
 				Host:    t.Host,
 				Address: t.Address,
 				Roles:   []string{role},

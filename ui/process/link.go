@@ -1,7 +1,6 @@
 package process
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -118,13 +117,12 @@ func (p *Process) self() (dash.Self, bool) {
 		s.FollowerBackups = backupsOf(n.BackupStatus())
 	}
 	s.CertIssued, s.CertExpires = n.Certificate()
-	s.NodeName = cmp.Or(n.CertifiedName(), p.cfg.NodeName)
+	s.NodeName = n.Name()
 	s.CrashesMs = p.crashes.list()
 	s.Drives = p.drives.Of(onlySound(s.Dirs, n.SoundDirs()))
 	name := n.FirstTarget()
 	if p.cfg.HostMGS {
 		g := n.Replicas()
-		s.NodeName = g.Self
 		if !g.Alone() {
 			s.Group = &g
 		}

@@ -4966,7 +4966,9 @@ type Target struct {
 	// rolled_back says that the running OST has found its directory outdated.
 	RolledBack bool `protobuf:"varint,50,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
 	// duplicate names a process that has lately tried to serve the target beside its server.
-	Duplicate     []byte `protobuf:"bytes,51,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	Duplicate []byte `protobuf:"bytes,51,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// node_name is what commands call its server. It is empty if that is the host's name.
+	NodeName      []byte `protobuf:"bytes,70,opt,name=node_name,json=nodeName,proto3" json:"node_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5134,6 +5136,13 @@ func (x *Target) GetDuplicate() []byte {
 	return nil
 }
 
+func (x *Target) GetNodeName() []byte {
+	if x != nil {
+		return x.NodeName
+	}
+	return nil
+}
+
 // Integrity is what reads and scrub have found on a target.
 type Integrity struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -5284,7 +5293,9 @@ type RegisterRequest struct {
 	Proves bool `protobuf:"varint,20,opt,name=proves,proto3" json:"proves,omitempty"`
 	// history has how far the latest incarnations of an OST's directory have come. One without an incarnation is a transno below which the
 	// directory counts as having all. It is empty if the OST cannot tell.
-	History       []*Position `protobuf:"bytes,21,rep,name=history,proto3" json:"history,omitempty"`
+	History []*Position `protobuf:"bytes,21,rep,name=history,proto3" json:"history,omitempty"`
+	// node_name is as in Target.
+	NodeName      []byte `protobuf:"bytes,22,opt,name=node_name,json=nodeName,proto3" json:"node_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5385,6 +5396,13 @@ func (x *RegisterRequest) GetProves() bool {
 func (x *RegisterRequest) GetHistory() []*Position {
 	if x != nil {
 		return x.History
+	}
+	return nil
+}
+
+func (x *RegisterRequest) GetNodeName() []byte {
+	if x != nil {
+		return x.NodeName
 	}
 	return nil
 }
@@ -16793,7 +16811,7 @@ const file_wire_proto_rawDesc = "" +
 	"\ares_seq\x18\x03 \x01(\x06R\x06resSeq\x12\x17\n" +
 	"\ares_oid\x18\x04 \x01(\x06R\x06resOid\"2\n" +
 	"\fGlimpseReply\x12\"\n" +
-	"\x03lvb\x18\x01 \x01(\v2\x10.strake.wire.LVBR\x03lvb\"\x97\x04\n" +
+	"\x03lvb\x18\x01 \x01(\v2\x10.strake.wire.LVBR\x03lvb\"\xb4\x04\n" +
 	"\x06Target\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12\x14\n" +
@@ -16815,7 +16833,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x04away\x18= \x01(\bR\x04away\x12\x1f\n" +
 	"\vrolled_back\x182 \x01(\bR\n" +
 	"rolledBack\x12\x1c\n" +
-	"\tduplicate\x183 \x01(\fR\tduplicate\"\xa7\x01\n" +
+	"\tduplicate\x183 \x01(\fR\tduplicate\x12\x1b\n" +
+	"\tnode_name\x18F \x01(\fR\bnodeName\"\xa7\x01\n" +
 	"\tIntegrity\x12#\n" +
 	"\rdamaged_files\x18\x01 \x01(\x04R\fdamagedFiles\x12%\n" +
 	"\x0edamaged_ranges\x18\x02 \x01(\x04R\rdamagedRanges\x12#\n" +
@@ -16824,7 +16843,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06Damage\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\fR\x06detail\"\xa6\x02\n" +
+	"\x06detail\x18\x03 \x01(\fR\x06detail\"\xc3\x02\n" +
 	"\x0fRegisterRequest\x12\x16\n" +
 	"\x06fsname\x18\x01 \x01(\fR\x06fsname\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12\x14\n" +
@@ -16835,7 +16854,8 @@ const file_wire_proto_rawDesc = "" +
 	"\afs_uuid\x18\a \x01(\fR\x06fsUuid\x12%\n" +
 	"\x0efailure_domain\x18\b \x01(\fR\rfailureDomain\x12\x16\n" +
 	"\x06proves\x18\x14 \x01(\bR\x06proves\x12/\n" +
-	"\ahistory\x18\x15 \x03(\v2\x15.strake.wire.PositionR\ahistory\"|\n" +
+	"\ahistory\x18\x15 \x03(\v2\x15.strake.wire.PositionR\ahistory\x12\x1b\n" +
+	"\tnode_name\x18\x16 \x01(\fR\bnodeName\"|\n" +
 	"\rRegisterReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x17\n" +
 	"\afs_uuid\x18\x02 \x01(\fR\x06fsUuid\x12\x15\n" +

@@ -3933,6 +3933,15 @@ func (m *Target) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.NodeName) > 0 {
+		i -= len(m.NodeName)
+		copy(dAtA[i:], m.NodeName)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.NodeName)))
+		i--
+		dAtA[i] = 0x4
+		i--
+		dAtA[i] = 0xb2
+	}
 	if m.Away {
 		i--
 		if m.Away {
@@ -4236,6 +4245,15 @@ func (m *RegisterRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.NodeName) > 0 {
+		i -= len(m.NodeName)
+		copy(dAtA[i:], m.NodeName)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.NodeName)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xb2
 	}
 	if len(m.History) > 0 {
 		for iNdEx := len(m.History) - 1; iNdEx >= 0; iNdEx-- {
@@ -15362,6 +15380,7 @@ func (m *Target) ResetVT() {
 		f5 := m.FailureDomain[:0]
 		f6 := m.Duplicate[:0]
 		f7 := m.Reason[:0]
+		f8 := m.NodeName[:0]
 		m.Reset()
 		m.Name = f0
 		m.Uuid = f1
@@ -15371,6 +15390,7 @@ func (m *Target) ResetVT() {
 		m.FailureDomain = f5
 		m.Duplicate = f6
 		m.Reason = f7
+		m.NodeName = f8
 	}
 }
 func (m *Target) ReturnToVTPool() {
@@ -15450,6 +15470,7 @@ func (m *RegisterRequest) ResetVT() {
 			mm.ResetVT()
 		}
 		f6 := m.History[:0]
+		f7 := m.NodeName[:0]
 		m.Reset()
 		m.Fsname = f0
 		m.Uuid = f1
@@ -15458,6 +15479,7 @@ func (m *RegisterRequest) ResetVT() {
 		m.FsUuid = f4
 		m.FailureDomain = f5
 		m.History = f6
+		m.NodeName = f7
 	}
 }
 func (m *RegisterRequest) ReturnToVTPool() {
@@ -20352,6 +20374,10 @@ func (m *Target) SizeVT() (n int) {
 	if m.Away {
 		n += 3
 	}
+	l = len(m.NodeName)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -20447,6 +20473,10 @@ func (m *RegisterRequest) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	l = len(m.NodeName)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -34845,6 +34875,40 @@ func (m *Target) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Away = bool(v != 0)
+		case 70:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NodeName", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.NodeName = append(m.NodeName[:0], dAtA[iNdEx:postIndex]...)
+			if m.NodeName == nil {
+				m.NodeName = []byte{}
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -35470,6 +35534,40 @@ func (m *RegisterRequest) UnmarshalVT(dAtA []byte) error {
 			}
 			if err := m.History[len(m.History)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
+			}
+			iNdEx = postIndex
+		case 22:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NodeName", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.NodeName = append(m.NodeName[:0], dAtA[iNdEx:postIndex]...)
+			if m.NodeName == nil {
+				m.NodeName = []byte{}
 			}
 			iNdEx = postIndex
 		default:

@@ -23,6 +23,8 @@ type Request interface {
 	// BeginLimitWait and EndLimitWait enclose the time in which the request is over a limit.
 	BeginLimitWait()
 	EndLimitWait()
+	// ContinueLimitWait comes before each pause between those two.
+	ContinueLimitWait(waited time.Duration)
 	// Promoted reports whether the request must go on, now that it has waited so long.
 	Promoted(waited time.Duration) bool
 }
@@ -166,6 +168,7 @@ func (l *Limiter) await(r Request, began time.Time, d debt) error {
 		if pause <= 0 {
 			return nil
 		}
+		r.ContinueLimitWait(time.Since(began))
 		timer.Reset(pause)
 		select {
 		case <-timer.C:

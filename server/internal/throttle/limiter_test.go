@@ -18,10 +18,11 @@ type request struct {
 	promoted atomic.Bool
 }
 
-func (r *request) Context() context.Context    { return r.ctx }
-func (r *request) BeginLimitWait()             {}
-func (r *request) EndLimitWait()               {}
-func (r *request) Promoted(time.Duration) bool { return r.promoted.Load() }
+func (r *request) Context() context.Context        { return r.ctx }
+func (r *request) BeginLimitWait()                 {}
+func (r *request) ContinueLimitWait(time.Duration) {}
+func (r *request) EndLimitWait()                   {}
+func (r *request) Promoted(time.Duration) bool     { return r.promoted.Load() }
 
 func setRules(r *stats.Registry, values ...string) {
 	var settings []stats.Setting
