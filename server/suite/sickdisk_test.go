@@ -83,7 +83,7 @@ func (c *sickDiskCluster) awaitFinding(words string) {
 			out, _ := c.lctlOf(c.t, []string{name}, "health", "--json") // Its status is that of the findings.
 			var report struct {
 				Health struct {
-					Findings []struct{ Subject, Title string }
+					Findings []struct{ Kind, Subject, Title string }
 				}
 			}
 			if err := json.NewDecoder(strings.NewReader(out)).Decode(&report); err != nil {
@@ -91,7 +91,7 @@ func (c *sickDiskCluster) awaitFinding(words string) {
 			}
 			titles := ""
 			for _, f := range report.Health.Findings {
-				if f.Subject == sickOST {
+				if f.Subject == sickOST && f.Kind != "flapping" { // That one outlasts the repair of a disk that has failed four times.
 					titles += f.Title
 				}
 			}
