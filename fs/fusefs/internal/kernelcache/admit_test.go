@@ -58,3 +58,24 @@ func TestAStatDoesNotOutlastAWriteThatWaitsForAServer(t *testing.T) {
 		}
 	})
 }
+
+// Other mounts see the bytes of a WRITE once it is executed, which can be long before its reply.
+func TestAReadBesideAnOwnAppendGetsItsBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := grownFile(t)
+		k.file.shared = false
+		node := k.file.id.Ino()
+		appending := k.cache.writes.begin(&fuse.WriteIn{InHeader: k.send(opWrite, node), Offset: 100, Size: 8900}, new(WritePlan))
+		time.AfterFunc(time.Second, func() {
+			if have := k.size.Load(); have != 100 {
+				t.Errorf("the size is %d while the last page still lacks the bytes", have)
+			}
+			k.cache.writes.end(node, appending)
+		})
+		h := k.send(opGetattr, node)
+		err := k.cache.Attrs.Getattr(fakeRequest{t.Context()}, &h, k.attr(), true, func() error { return nil })
+		if have := k.size.Load(); err != nil || have != k.file.size {
+			t.Errorf("the read goes on with a size of %d, want %d: %v", have, k.file.size, err)
+		}
+	})
+}

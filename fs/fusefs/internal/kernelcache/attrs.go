@@ -27,10 +27,14 @@ func (t *Attrs) Getattr(r Request, h *fuse.InHeader, a *attr.Attr, byHandle bool
 		return err
 	}
 	shared, pagedWriter := t.client.SharedSize(a.FID)
+	fetched := resizing{node: h.NodeId, size: a.Size, version: version}
 	var err error
 	if shared {
-		err = t.sizes.syncAttr(r, h, resizing{node: h.NodeId, size: a.Size, version: version}, byHandle, pagedWriter)
+		err = t.sizes.syncAttr(r, h, fetched, byHandle, pagedWriter)
 	} else {
+		if byHandle {
+			t.sizes.showOwnGrowth(r, h, fetched, pagedWriter)
+		}
 		t.sizes.withholdSize(h.NodeId)
 	}
 	t.keepUncached(a)

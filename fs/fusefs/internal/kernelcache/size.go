@@ -99,6 +99,21 @@ func (s *sizes) withholdSize(node uint64) {
 	}
 }
 
+// showOwnGrowth gives a cached read the size after a WRITE of this mount that has been executed, and whose reply the kernel has yet to apply.
+// Other mounts see those bytes already. The kernel may ignore the size in the GETATTR's reply: see withholdSize and admitGrowth.
+func (s *sizes) showOwnGrowth(request Request, h *fuse.InHeader, r resizing, pagedWriter bool) {
+	mayIgnoreReply := len(s.writes.uncached(r.node)) > 0 || s.readers.watches(r.node)
+	if !mayIgnoreReply {
+		return
+	}
+	if reads, _ := s.client.ReadsPages(s.FID(r.node)); !reads {
+		return
+	}
+	if s.syncAttr(request, h, r, true, pagedWriter) != nil { // The read then ends where the file did before that write(2), which has not returned.
+		s.fallbacks[fallbackSizeDeferred].Inc()
+	}
+}
+
 // sizeMatches reports whether the kernel has the size already, and nobody is changing it.
 func (s *sizes) sizeMatches(r *resizing) (bool, error) {
 	quiet := s.quiet(r.node)
