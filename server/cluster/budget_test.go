@@ -23,7 +23,7 @@ func budgets() []budget {
 		{name: "create", fuse: 4, rpcs: 1, allocs: 3, keys: 5, flushes: 1, steps: []step{createEmpty}},
 		{name: "open", fuse: 3, rpcs: 0, allocs: 1, keys: 0, flushes: 0, before: []step{createEmpty}, steps: []step{openAndClose}},
 		{name: "unlink", fuse: 1, rpcs: 1, allocs: 0, keys: 4, flushes: 1, before: []step{createEmpty}, steps: []step{unlinkHere}},
-		{name: "hand-over", fuse: 13, rpcs: 6, allocs: 19, keys: 6, flushes: 1, steps: []step{write4KiB, readThere, unlinkThere}},
+		{name: "hand-over", fuse: 13, rpcs: 6, allocs: 17, keys: 6, flushes: 1, steps: []step{write4KiB, readThere, unlinkThere}},
 		{name: "1 MiB file", fuse: 6, rpcs: 6, allocs: 31, keys: 35, flushes: 3, steps: []step{write1MiB}},
 	}
 }

@@ -186,6 +186,8 @@ func countedSite(stack []uintptr) (site string) {
 		"boltdev.(*arena).", "boltdev.(*tableLayer).",
 		// The index of a directory, which goes when the last of its files has left the cache.
 		"metacache.(*dirIndex).",
+		// The goroutine that sends callbacks, which may still run from the operation before.
+		"lockd.(*sender).wakeLocked",
 		// Waits, and what depends on the clock.
 		"handover.(*Cond).", "lockcache.(*Cache).newWaiter", "lockcache.(*waiters).", "lockcache.(*Cache).Shed", "boltdev.(*space).current",
 		"ost.(*space).within", "mdt.(*Handler).retryShared", "client.(*inode).handOver",
