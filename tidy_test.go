@@ -22,106 +22,28 @@ import (
 
 const module = "github.com/strakefs/strake"
 
-// place is where a package stands: its floor, and the packages of the same floor that it may import.
-type place struct {
-	floor  int
-	beside []string
+// layer is a row of "Layers" in ARCHITECTURE.md. A package is in the layer that has the longest of its directories.
+type layer struct {
+	name string
+	// dirs and uses are separated by spaces. A package may import from its own layer, and from those in uses.
+	dirs, uses string
 }
 
-// floors is the table of ARCHITECTURE.md. Imports point down; sideways only where beside says so.
-var floors = map[string]place{
-	"fs/fid": {floor: 0}, "fs/extent": {floor: 0}, "fs/status": {floor: 0},
-	"fs/attr":  {floor: 0, beside: []string{"fs/fid"}},
-	"fs/stats": {floor: 0, beside: []string{"internal/units"}}, "fs/failpoint": {floor: 0, beside: []string{"fs/stats", "fs/status"}}, "fs/env": {floor: 0}, "fs/wakeup": {floor: 0, beside: []string{"fs/stats", "internal/cadence"}}, "fs/virtual": {floor: 0, beside: []string{"fs/attr", "fs/fid"}}, "assets": {floor: 0},
-	"fs/internal/remover": {floor: 1},
-
-	"fs/internal/procfs": {floor: 0, beside: []string{"internal/handover"}}, "internal/handover": {floor: 0, beside: []string{"fs/wakeup"}},
-	"internal/fusermount": {floor: 0}, "internal/crc32c": {floor: 0}, "internal/fair": {floor: 0},
-	"internal/limit": {floor: 1}, "server/internal/throttle": {floor: 1, beside: []string{"internal/limit"}},
-	"internal/account": {floor: 1}, "internal/alert": {floor: 1}, "internal/maintenance": {floor: 1},
-	"internal/space": {floor: 0}, "internal/longlock": {floor: 0}, "internal/simnet": {floor: 0}, "internal/simdisk": {floor: 0},
-	// The model shares no code with the product: on floor 0 it can import none.
-	"server/internal/sim/model": {floor: 0}, "server/internal/sim": {floor: 7},
-	"internal/phrase": {floor: 0}, "internal/testport": {floor: 0}, "internal/cadence": {floor: 0}, "internal/health": {floor: 5},
-	"internal/admin":      {floor: 0, beside: []string{"fs/fid", "fs/status"}},
-	"internal/atomicfile": {floor: 0}, "internal/disks": {floor: 0, beside: []string{"internal/atomicfile"}},
-	"internal/mountpoint": {floor: 0, beside: []string{"fs/mounttab", "internal/fusermount"}},
-	// Configuration may import floor 0 only, and is read by the floors that start things.
-	"server/config": {floor: 0, beside: []string{"internal/units", "internal/yamlerror"}}, "internal/units": {floor: 0}, "internal/yamlerror": {floor: 0},
-
-	"fs/changelog": {floor: 1}, "fs/layout": {floor: 1}, "fs/near": {floor: 1}, "fs/ldlm": {floor: 1}, "store": {floor: 1},
-	"fs/internal/kernelcache": {floor: 0, beside: []string{"fs/extent"}},
-
-	"internal/mountwatch": {floor: 1}, "fs/permit": {floor: 1}, "internal/takeover": {floor: 1, beside: []string{"fs/ldlm"}}, "fs/fusefs/internal/ledger": {floor: 0},
-	"fs/fusefs/internal/kernelcache": {floor: 1, beside: []string{"internal/takeover"}},
-	"store/boltdev":                  {floor: 1, beside: []string{"store"}},
-	"store/memdev":                   {floor: 1, beside: []string{"store"}},
-	"store/faultdev":                 {floor: 1, beside: []string{"store"}},
-	"store/storetest":                {floor: 1, beside: []string{"store"}},
-
-	"fs/wire/wirepb": {floor: 2}, "fs/wire": {floor: 2, beside: []string{"fs/wire/wirepb"}},
-
-	"fs/rpc": {floor: 3}, "fs/rpc/rpctest": {floor: 3, beside: []string{"fs/rpc"}}, "server/jobstats": {floor: 3}, "server/quota": {floor: 3},
-
-	"server/internal/rebuild":       {floor: 5},
-	"server/internal/scrub":         {floor: 4, beside: []string{"server/target"}},
-	"server/internal/incarnation":   {floor: 3},
-	"server/internal/ofd":           {floor: 4},
-	"internal/spill":                {floor: 0},
-	"server/internal/mdd/record":    {floor: 2},
-	"server/internal/mdd/changelog": {floor: 3},
-	"server/internal/mdd":           {floor: 4},
-	"server/internal/mdd/fsck":      {floor: 4, beside: []string{"server/internal/mdd"}},
-
-	"fs/auth": {floor: 3, beside: []string{"fs/rpc"}}, "server/authority": {floor: 4, beside: []string{"server/target"}},
-	"server/nodemap": {floor: 3, beside: []string{"fs/rpc"}},
-
-	"fs/mgc": {floor: 4}, "fs/lockcache": {floor: 4},
-	"fs/mdc":                   {floor: 4, beside: []string{"fs/lockcache"}},
-	"fs/osc":                   {floor: 4, beside: []string{"fs/lockcache"}},
-	"fs/dom":                   {floor: 4, beside: []string{"fs/lockcache", "fs/mdc"}},
-	"fs/lov":                   {floor: 4, beside: []string{"fs/lockcache", "fs/dom", "fs/mdc", "fs/osc"}},
-	"internal/quotactl":        {floor: 4, beside: []string{"fs/mdc"}},
-	"fs/internal/lmv":          {floor: 4, beside: []string{"fs/lockcache", "fs/mdc"}},
-	"fs/internal/metacache":    {floor: 4, beside: []string{"fs/lockcache", "fs/mdc", "fs/internal/lmv"}},
-	"internal/erasure":         {floor: 1, beside: []string{"fs/layout"}},
-	"internal/posix":           {floor: 1},
-	"internal/nameset":         {floor: 0},
-	"server/target":            {floor: 4},
-	"server/lockd":             {floor: 4, beside: []string{"server/target"}},
-	"internal/snapshots":       {floor: 1},
-	"server/internal/history":  {floor: 2},
-	"server/internal/snapdiff": {floor: 3},
-	"server/internal/undo":     {floor: 4, beside: []string{"server/internal/ofd"}},
-	"server/internal/snapshot": {floor: 5, beside: []string{"server/internal/rebuild"}},
-
-	"server/internal/mdop":  {floor: 4, beside: []string{"server/internal/mdd", "server/lockd"}},
-	"server/internal/trash": {floor: 4, beside: []string{"server/internal/mdd", "server/internal/mdop", "server/osp"}},
-	"server/internal/heal":  {floor: 4, beside: []string{"server/internal/mdd", "server/internal/mdop", "server/osp"}},
-	"server/osp":            {floor: 4, beside: []string{"server/target", "server/lockd"}},
-	"server/quota/qmt":      {floor: 4, beside: []string{"server/target", "server/lockd"}},
-	"server/quota/qsd":      {floor: 4, beside: []string{"server/target", "server/lockd", "fs/lockcache"}},
-
-	"internal/writeback":    {floor: 5, beside: []string{"fs/client"}},
-	"fs/internal/writeback": {floor: 5, beside: []string{"internal/writeback"}},
-	"internal/session":      {floor: 5, beside: []string{"fs/client", "internal/writeback"}},
-	"fs/client":             {floor: 5}, "server/mdt": {floor: 5}, "server/ost": {floor: 5}, "server/mgs": {floor: 5},
-
-	"fs/fusefs": {floor: 6}, "fs": {floor: 6, beside: []string{"fs/fusefs"}},
-	"server": {floor: 6}, "server/check": {floor: 6},
-
-	"internal/membership": {floor: 0}, "internal/redundancy": {floor: 0, beside: []string{"internal/membership", "internal/phrase"}}, "server/internal/raftlog": {floor: 0}, "server/internal/watchdog": {floor: 0, beside: []string{"internal/cadence"}}, "server/internal/pause": {floor: 0}, "server/internal/replica": {floor: 3},
-
-	"server/forgetfs": {floor: 0}, "fs/mounttab": {floor: 0}, "fs/huge": {floor: 0}, "internal/memlimit": {floor: 0},
-
-	"server/cluster": {floor: 7}, "server/suite": {floor: 7, beside: []string{"server/cluster"}},
-	"server/suite/internal/runner": {floor: 7},
-
-	"": {floor: 8},
+// layers names single packages only where a release has fixed their path. A new package gets the layer of its directory.
+var layers = []layer{
+	{name: "values", dirs: `internal/base internal/rules internal/testkit internal/snapshots internal/takeover assets server/config
+		fs/attr fs/changelog fs/env fs/extent fs/failpoint fs/fid fs/huge fs/layout fs/ldlm fs/mounttab fs/near fs/permit
+		fs/stats fs/status fs/virtual fs/wakeup`},
+	{name: "protocol", dirs: "fs/wire fs/rpc fs/auth fs/mgc", uses: "values"},
+	{name: "store", dirs: "store", uses: "values"},
+	{name: "client", dirs: "fs internal/client internal/mountpoint internal/mountwatch", uses: "values protocol"},
+	{name: "admin", dirs: "internal", uses: "values protocol"},
+	{name: "server", dirs: "server", uses: "values protocol store admin"},
+	{name: "tools", dirs: "ui", uses: "values protocol admin client"},
 }
 
-// uiFloor is the floor of every package under ui; they may import each other downwards in the listing of the rules.
-const uiFloor = 7
+// serverPartOf has the three tools that link server code. All others reach servers by requests.
+var serverPartOf = map[string]string{"ui/process": "server", "ui/check": "server/check", "ui/bench": "server/quota"}
 
 // listed is what go list says about a package.
 type listed struct {
@@ -163,40 +85,62 @@ func short(path string) (string, bool) {
 	return strings.CutPrefix(path, module+"/")
 }
 
-// placeOf finds a package's place.
-func placeOf(pkg string) (place, bool) {
-	if strings.HasPrefix(pkg, "ui/") {
-		return place{floor: uiFloor}, true
+func isUnder(pkg, dir string) bool { return strings.HasPrefix(pkg+"/", dir+"/") }
+
+func layerOf(pkg string) (found layer) {
+	longest := 0
+	for _, l := range layers {
+		for dir := range strings.FieldsSeq(l.dirs) {
+			if isUnder(pkg, dir) && len(dir) > longest {
+				found = l
+				longest = len(dir)
+			}
+		}
 	}
-	p, ok := floors[pkg]
-	return p, ok
+	return found
 }
 
-// TestFloors holds that imports point down.
-func TestFloors(t *testing.T) {
+// brokenRule returns the rule that an import breaks, or "".
+func brokenRule(pkg, dep string) string {
+	from, to := layerOf(pkg), layerOf(dep)
+	isAllowed := from.name == to.name || slices.Contains(strings.Fields(from.uses), to.name)
+	switch {
+	case pkg == "" || serverPartOf[pkg] == dep:
+		return ""
+	case !isAllowed:
+		return "the layer " + from.name + " does not use the layer " + to.name
+	case pkg == "server/mdt" && dep == "server/ost", pkg == "server/ost" && dep == "server/mdt":
+		return "mdt and ost do not know each other"
+	case pkg == "server/internal/sim/model":
+		return "the model shares no code with the product that it judges"
+	}
+	return ""
+}
+
+// TestLayers holds the rules for imports. Tests are exempt.
+func TestLayers(t *testing.T) {
 	for _, p := range packages(t) {
 		pkg, _ := short(p.ImportPath)
-		at, ok := placeOf(pkg)
-		if !ok {
-			t.Errorf("%s has no floor; give it one in tidy_test.go and ARCHITECTURE.md", p.ImportPath)
-			continue
-		}
-		for _, imp := range p.Imports {
-			dep, ours := short(imp)
-			if !ours {
-				continue
-			}
-			below, ok := placeOf(dep)
-			switch {
-			case !ok: // said once, above
-			case below.floor < at.floor, slices.Contains(at.beside, dep):
-			case strings.HasPrefix(pkg, "ui/") && strings.HasPrefix(dep, "ui/"):
-			default:
-				t.Errorf("%s (floor %d) imports %s (floor %d)", pkg, at.floor, dep, below.floor)
-			}
-			if why := forbidden(pkg, dep); why != "" {
+		for _, path := range p.Imports {
+			dep, ours := short(path)
+			if why := brokenRule(pkg, dep); ours && why != "" {
 				t.Errorf("%s imports %s: %s", pkg, dep, why)
 			}
+		}
+	}
+}
+
+func TestANewPackageHasTheRulesOfItsDirectory(t *testing.T) {
+	for _, c := range []struct{ pkg, allowed, refused string }{
+		{"internal/base/new", "fs/fid", "fs/rpc"},
+		{"internal/client/new", "fs/lov", "store"},
+		{"internal/admin/new", "internal/health", "server/mgs"},
+		{"store/internal/new", "store", "fs/wire"},
+		{"server/internal/new", "fs/rpc", "internal/client/session"},
+		{"ui/internal/new", "server/config", "server/mdt"},
+	} {
+		if brokenRule(c.pkg, c.allowed) != "" || brokenRule(c.pkg, c.refused) == "" {
+			t.Errorf("not so: %+v", c)
 		}
 	}
 }
@@ -204,44 +148,12 @@ func TestFloors(t *testing.T) {
 // TestASessionNeedsNoFUSE holds that a program which uses the file system without a mount links no FUSE library.
 func TestASessionNeedsNoFUSE(t *testing.T) {
 	all := packages(t)
-	session := all[slices.IndexFunc(all, func(p listed) bool { return p.ImportPath == module+"/internal/session" })]
+	session := all[slices.IndexFunc(all, func(p listed) bool { return p.ImportPath == module+"/internal/client/session" })]
 	for _, dep := range session.Deps {
 		if strings.Contains(dep, "/go-fuse/") {
-			t.Errorf("internal/session depends on %s", dep)
+			t.Errorf("internal/client/session depends on %s", dep)
 		}
 	}
-}
-
-// forbidden holds the rules that floors alone do not say. It returns the rule that an import breaks.
-func forbidden(pkg, dep string) string {
-	under := func(p string, dirs ...string) bool {
-		for _, d := range dirs {
-			if p == d || strings.HasPrefix(p, d+"/") {
-				return true
-			}
-		}
-		return false
-	}
-	switch {
-	case under(pkg, "fs", "internal/session", "internal/writeback") && under(dep, "server", "store", "ui"):
-		return "fs knows no server, store or user interface"
-	case under(pkg, "server") && under(dep, "internal/session", "internal/writeback"):
-		return "servers are no clients"
-	case under(pkg, "store") && under(dep, "fs/wire", "fs/rpc", "server", "ui"):
-		return "a store knows no protocol"
-	case under(pkg, "server") && under(dep, "fs") && !under(pkg, "server/cluster", "server/suite") &&
-		floors[dep].floor > 3 && dep != "fs/mgc" && dep != "fs/lockcache":
-		return "servers take floors 0 to 3, mgc and lockcache from fs"
-	case under(pkg, "server/mdt") && under(dep, "server/ost"), under(pkg, "server/ost") && under(dep, "server/mdt"):
-		return "mdt and ost do not know each other"
-	case under(pkg, "server") && under(dep, "ui"):
-		return "servers know no user interface"
-	case under(pkg, "ui") && under(dep, "server", "store") && dep != "server/config" && !(pkg == "ui/process" && dep == "server") && !(pkg == "ui/check" && dep == "server/check") && !(pkg == "ui/bench" && dep == "server/quota"):
-		return "ui reaches servers by RPC, and lfs through the mount"
-	case under(pkg, "server/config") && dep != "" && floors[dep].floor > 0:
-		return "configuration knows floor 0 only"
-	}
-	return ""
 }
 
 // TestNameSpaceKnowsNoRequest holds that mdd and the packages under it reach neither the protocol nor the lock server, through whatever package.
@@ -415,7 +327,7 @@ func TestOneWayToConnect(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if bytes.Contains(text, []byte(call)) && pkg != "fs/client" && pkg != "internal/session" {
+			if bytes.Contains(text, []byte(call)) && pkg != "fs/client" && pkg != "internal/client/session" {
 				t.Errorf("%s/%s makes a client: call session.Connect", pkg, name)
 			}
 		}
@@ -520,7 +432,7 @@ func TestRedIsDecidedInOnePackage(t *testing.T) {
 // TestTopLevel holds the set of top-level names.
 func TestTopLevel(t *testing.T) {
 	names := []string{
-		"main.go", "server", "fs", "ui", "store", "internal", "assets", "go.mod", "Dockerfile", "go.sum", "Makefile", ".ci", "docs",
+		"main.go", "server", "fs", "ui", "store", "internal", "assets", "go.mod", "Dockerfile", "go.sum", "Makefile", ".ci", ".github", "docs",
 		"tidy_test.go", "LICENSE", ".gitignore", ".dockerignore",
 		".git", "bin", "strake-data", "strake-group", "strake-mnt", // not in the repository
 	}
@@ -789,7 +701,7 @@ func TestOnlyKnownPlacesDestroyObjects(t *testing.T) {
 // roomDeciders are the files that decide something by a target's available bytes, each with what. All others ask a space.Account.
 func roomDeciders() map[string]string {
 	return map[string]string{
-		"internal/space/space.go":               "the levels at which the file system acts",
+		"internal/rules/space/space.go":         "the levels at which the file system acts",
 		"server/trashspace.go":                  "how much of the trash to purge",
 		"server/ost/grant.go":                   "whether a write fits beside the grants; the trash gives way",
 		"server/ost/reclaim.go":                 "whether an allocation or the images of a truncate fit; the trash gives way",

@@ -17,8 +17,8 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/client/session"
 	"github.com/strakefs/strake/internal/mountpoint"
-	"github.com/strakefs/strake/internal/session"
 )
 
 // Options of a mount.

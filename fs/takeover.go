@@ -8,8 +8,8 @@ import (
 
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fusefs"
+	"github.com/strakefs/strake/internal/client/session"
 	"github.com/strakefs/strake/internal/mountpoint"
-	"github.com/strakefs/strake/internal/session"
 	"github.com/strakefs/strake/internal/takeover"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/base/disks"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/replica"
 	"github.com/strakefs/strake/server/internal/watchdog"

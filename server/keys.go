@@ -10,9 +10,9 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/cadence"
+	"github.com/strakefs/strake/internal/base/cadence"
+	"github.com/strakefs/strake/internal/base/phrase"
 	"github.com/strakefs/strake/internal/membership"
-	"github.com/strakefs/strake/internal/phrase"
 	"github.com/strakefs/strake/server/authority"
 )
 

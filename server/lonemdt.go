@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/cadence"
-	"github.com/strakefs/strake/internal/longlock"
+	"github.com/strakefs/strake/internal/base/cadence"
+	"github.com/strakefs/strake/internal/base/longlock"
 	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/cadence"
-	"github.com/strakefs/strake/internal/memlimit"
+	"github.com/strakefs/strake/internal/base/cadence"
+	"github.com/strakefs/strake/internal/base/memlimit"
 )
 
 // memory is the machine's or the cgroup's in bytes, which bounds the memory of locks and of cached objects; 0 when it cannot be known.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/memlimit"
+	"github.com/strakefs/strake/internal/base/memlimit"
 	"github.com/strakefs/strake/server/config"
 )
 

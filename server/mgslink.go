@@ -12,7 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/cadence"
+	"github.com/strakefs/strake/internal/base/cadence"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/ost"
 	"github.com/strakefs/strake/store"

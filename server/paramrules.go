@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/limit"
-	"github.com/strakefs/strake/internal/phrase"
+	"github.com/strakefs/strake/internal/admin/limit"
+	"github.com/strakefs/strake/internal/base/phrase"
+	"github.com/strakefs/strake/internal/base/units"
 	"github.com/strakefs/strake/internal/snapshots"
-	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/quota"

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/base/disks"
 	"github.com/strakefs/strake/store/boltdev"
 )
 

@@ -1,6 +1,6 @@
 package store
 
-import "github.com/strakefs/strake/internal/space"
+import "github.com/strakefs/strake/internal/rules/space"
 
 // Account is s without what the trash would free, which a device does not know.
 func (s Statfs) Account() space.Account {

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/strakefs/strake/internal/atomicfile"
+	"github.com/strakefs/strake/internal/base/atomicfile"
 )
 
 // Credential is what a node proves itself with. It does not change once a Guard has it.

@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/strakefs/strake/internal/disks"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/disks"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // Keeper renews the credential of a guard, and keeps it on disk.

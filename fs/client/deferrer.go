@@ -16,7 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 )
 
-// This file is what the metadata write-back cache (internal/writeback), which stands in front of a Client, needs of it.
+// This file is what the metadata write-back cache (internal/client/writeback), which stands in front of a Client, needs of it.
 
 // Deferrer answers calls about the inodes that it holds, and sends their changes later.
 type Deferrer interface {

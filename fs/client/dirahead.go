@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // pageAhead is the next page of a long listing with attributes, which is fetched while the application works on the present one.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/internal/metacache"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // This file closes a new small file for which another client is waiting (docs/design.md, "Hand-over"). One request carries the bytes and

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // ioLock is a mutex whose wait ends with a context: its holder may wait for an OST that is away, and who is being killed

@@ -10,7 +10,7 @@ import (
 )
 
 // This file says when the kernel's size of an open file can be trusted. It can while no other client may change the size, once the kernel is known to
-// have had the right one: from then on every change passes through the kernel. Otherwise the size is shared, and package kernelcache guards it.
+// have had the right one: from then on every change passes through the kernel. Otherwise the size is shared, and package coherence guards it.
 
 // SharedSize reports whether a file is open and the kernel's size of it cannot be trusted. pagedWriter says that the file has been open for writes through
 // the kernel's page cache.

@@ -1,6 +1,6 @@
 package client
 
-import "github.com/strakefs/strake/internal/nameset"
+import "github.com/strakefs/strake/internal/client/nameset"
 
 // Names was the client's set of the names in directories.
 //

@@ -12,7 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // This file reads ahead across files. When a task that opens files in order meets one that is not cached, one request fetches the locks and

@@ -8,7 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
-	"github.com/strakefs/strake/internal/quotactl"
+	"github.com/strakefs/strake/internal/client/quotactl"
 )
 
 // quota asks the master and appends its answer, of which a value holds as many ids as fit.

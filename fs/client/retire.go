@@ -15,7 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/lockcache"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // retireWorkers bounds the files that are waited for at once after their last close; lateWorkers of them look first at

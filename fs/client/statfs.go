@@ -9,7 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/space"
+	"github.com/strakefs/strake/internal/rules/space"
 )
 
 // Statfs is what df shows of the whole file system. Bytes are the sums over the OSTs that answer.

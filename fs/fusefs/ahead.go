@@ -11,7 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/writeback"
+	"github.com/strakefs/strake/internal/client/writeback"
 )
 
 // aheadTries bounds how often one LOOKUP finds the same inode gone. It follows a name to other inodes without a bound.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/internal/fair"
+	"github.com/strakefs/strake/internal/base/fair"
 	"golang.org/x/sys/unix"
 )
 

@@ -10,9 +10,9 @@ import (
 	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wakeup"
-	"github.com/strakefs/strake/internal/fair"
-	"github.com/strakefs/strake/internal/handover"
-	"github.com/strakefs/strake/internal/writeback"
+	"github.com/strakefs/strake/internal/base/fair"
+	"github.com/strakefs/strake/internal/base/handover"
+	"github.com/strakefs/strake/internal/client/writeback"
 )
 
 // requestContext is a request's context, without an allocation. It ends when the kernel has interrupted the request and
@@ -311,7 +311,7 @@ func (c *requestContext) WillWait() {
 	}
 }
 
-// YieldReader implements kernelcache.Request. Unlike WillWait it gives up the turn even if only one task is active.
+// YieldReader implements coherence.Request. Unlike WillWait it gives up the turn even if only one task is active.
 func (c *requestContext) YieldReader() {
 	if t := c.watcher.turns; t != nil {
 		t.leave(c.cancel)

@@ -4,7 +4,7 @@
 // Words: those of fuse(4). A node number is the file's inode number; it is made from the FID and needs no table. A file handle (fh) is the number of an
 // open file or folder in this mount.
 //
-// The kernel's caches: each handler that fills one goes through package kernelcache, and so does each lock recall (recall.go).
+// The kernel's caches: each handler that fills one goes through package coherence, and so does each lock recall (recall.go).
 //
 // Permission: the mount has default_permissions, so the kernel checks most requests, with all that it knows of the caller. checked.go says
 // which ones; the MDT accepts that check where the client's nodemap allows, and else judges by the ids, groups and capabilities of caller.go.

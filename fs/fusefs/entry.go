@@ -9,12 +9,12 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/coherence"
 	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/posix"
-	"github.com/strakefs/strake/internal/writeback"
+	"github.com/strakefs/strake/internal/client/writeback"
+	"github.com/strakefs/strake/internal/rules/posix"
 )
 
 // Lookup finds a name. An absent one is not remembered by the kernel: the client knows better what is absent.
@@ -67,7 +67,7 @@ func isPastDevice(a *attr.Attr) bool { return a.FID.IsAlias() && posix.IsDevice(
 // Forget tells that the kernel has dropped a node, which so many answers had brought.
 func (f *FS) Forget(node, lookups uint64) {
 	f.cache.Inodes.Forget(node, lookups)
-	if !kernelcache.IsBranch(node) { // The kernel may still have the usual node.
+	if !coherence.IsBranch(node) { // The kernel may still have the usual node.
 		f.c.KernelForgot(f.node(node))
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/coherence"
 	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
@@ -58,7 +58,7 @@ func (f *FS) GetLk(cancel <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.
 	if err != nil {
 		return f.code("getlk", in.NodeId, err)
 	}
-	f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, kernelcache.HoldsNothing)
+	f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, coherence.HoldsNothing)
 	out.Lk = in.Lk
 	out.Lk.Typ = syscall.F_UNLCK
 	if !found {
@@ -106,7 +106,7 @@ func (f *FS) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Status
 	}
 	if err == nil && l.Op != ldlm.FlockUnlock {
 		f.numbers.change(in.Fh, func(r *ledger.Handle) { r.Locked = true })
-		f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, kernelcache.HoldsNothing)
+		f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, coherence.HoldsNothing)
 	}
 	return f.code("setlk", in.NodeId, err)
 }

@@ -15,9 +15,9 @@ import (
 
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/coherence"
+	"github.com/strakefs/strake/internal/client/writeback"
 	"github.com/strakefs/strake/internal/takeover"
-	"github.com/strakefs/strake/internal/writeback"
 )
 
 // This file brings a mount to a standstill, and leaves it to a successor: see package takeover.
@@ -31,7 +31,7 @@ const freezePoll = 500 * time.Microsecond
 // errStopped is what a reader gets after stopReading.
 var errStopped = errors.New("the requests are left to a successor")
 
-func (f *FS) takeover() kernelcache.Takeover { return kernelcache.Takeover{Cache: f.cache} }
+func (f *FS) takeover() coherence.Takeover { return coherence.Takeover{Cache: f.cache} }
 
 // Kept is what a supervisor has to hold of a mount that was started with MountOptions.Keep. It is zero if the mount cannot be kept.
 func (m *Mount) Kept() takeover.Kept {

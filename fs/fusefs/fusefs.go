@@ -10,13 +10,13 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/coherence"
 	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	released "github.com/strakefs/strake/fs/internal/writeback"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/writeback"
+	"github.com/strakefs/strake/internal/client/writeback"
 )
 
 // Options of a served mount.
@@ -56,8 +56,8 @@ type FS struct {
 	callers  callers
 	requests watcher
 	counts   counts
-	cache    *kernelcache.Cache
-	nodes    kernelcache.Nodes
+	cache    *coherence.Cache
+	nodes    coherence.Nodes
 	numbers  handleNumbers
 	gate     requestGate
 	files    *xsync.Map[uint64, writeback.File]
@@ -68,16 +68,16 @@ type FS struct {
 	creators exclusiveCreators
 }
 
-func newFS(o Options, k *kernelcache.Conn) *FS {
+func newFS(o Options, k *coherence.Conn) *FS {
 	f := &FS{
-		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: writeback.Client{Client: o.Client, Cache: o.WriteBack.Unwrap()}, opts: o, log: o.Log, nodes: kernelcache.Nodes{Root: o.Root},
+		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: writeback.Client{Client: o.Client, Cache: o.WriteBack.Unwrap()}, opts: o, log: o.Log, nodes: coherence.Nodes{Root: o.Root},
 		files: xsync.NewMap[uint64, writeback.File](), dirs: xsync.NewMap[uint64, *client.Dir](),
 	}
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
 	f.requests.gone, f.requests.dropping = k.Gone, k.Dropping
 	f.requests.fresh = o.Stats.Control(o.StatsPrefix+"control_fresh_context", "each request makes the context that it waits with.", nil)
 	f.callers.init(&o)
-	f.cache = kernelcache.New(kernelcache.Options{
+	f.cache = coherence.New(coherence.Options{
 		Nodes: f.nodes, Client: o.Client, Conn: k, Proc: f.callers.proc, Ledger: o.ledger, Log: o.Log, Stats: o.Stats, StatsPrefix: o.StatsPrefix,
 	})
 	if o.ledger != nil {
@@ -145,7 +145,7 @@ func (f *FS) putAttr(a *attr.Attr, out *fuse.Attr) {
 		Mtime: uint64(a.Mtime.Sec), Mtimensec: a.Mtime.Nsec,
 		Ctime: uint64(a.Ctime.Sec), Ctimensec: a.Ctime.Nsec,
 		Mode: a.Mode, Nlink: a.Nlink, Owner: fuse.Owner{Uid: a.UID, Gid: a.GID},
-		Rdev: a.Rdev, Blksize: kernelcache.BlockSize,
+		Rdev: a.Rdev, Blksize: coherence.BlockSize,
 	}
 	if f.opts.UID != nil {
 		out.Uid = *f.opts.UID
@@ -166,26 +166,26 @@ func (f *FS) putEntry(a *attr.Attr, h *fuse.InHeader, name string, out *fuse.Ent
 // putStandIn is putEntry for attributes that are not all true. The kernel may cache none of them, so that a stat asks, and gets EIO.
 func (f *FS) putStandIn(a *attr.Attr, h *fuse.InHeader, name string, out *fuse.EntryOut) {
 	f.cache.Names.Reply(h, name, a)
-	f.fillEntry(a, h, name, kernelcache.Cacheable{}, out)
+	f.fillEntry(a, h, name, coherence.Cacheable{}, out)
 }
 
 // fillEntry fills a reply with an inode, and lets the kernel cache those cacheable parts that locks cover.
-func (f *FS) fillEntry(a *attr.Attr, h *fuse.InHeader, name string, may kernelcache.Cacheable, out *fuse.EntryOut) {
+func (f *FS) fillEntry(a *attr.Attr, h *fuse.InHeader, name string, may coherence.Cacheable, out *fuse.EntryOut) {
 	*out = fuse.EntryOut{NodeId: f.nodes.Child(h.NodeId, name, a), Generation: f.cache.Names.GenerationOf(a)}
 	f.putAttr(a, &out.Attr)
 	if may.Attr && !isPastDevice(a) {
 		t := f.c.Tell(a, f.node(h.NodeId).Ino(), pick(may.Name, name, ""))
-		out.SetEntryTimeout(pick(t.Entry, kernelcache.Timeout, 0))
-		out.SetAttrTimeout(pick(t.Attr, kernelcache.Timeout, 0))
+		out.SetEntryTimeout(pick(t.Entry, coherence.Timeout, 0))
+		out.SetAttrTimeout(pick(t.Attr, coherence.Timeout, 0))
 	}
 }
 
 // attrTimeout is how long the kernel may keep these attributes of a node, which go to it now.
 func (f *FS) attrTimeout(node uint64, a *attr.Attr) time.Duration {
-	if kernelcache.IsBranch(node) {
+	if coherence.IsBranch(node) {
 		return 0
 	}
-	return pick(f.c.Tell(a, 0, "").Attr, kernelcache.Timeout, 0)
+	return pick(f.c.Tell(a, 0, "").Attr, coherence.Timeout, 0)
 }
 
 // StatFs answers statfs(2). Names are of 255 bytes.

@@ -9,17 +9,17 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/strakefs/strake/fs/client"
-	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/coherence"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
-	"github.com/strakefs/strake/internal/writeback"
+	"github.com/strakefs/strake/internal/client/writeback"
 )
 
-// cachedFile is a handle as a kernelcache.File.
+// cachedFile is a handle as a coherence.File.
 type cachedFile struct{ *client.Handle }
 
-func (c cachedFile) Refills() *kernelcache.Refills   { return &c.Handle.Refills().Refills }
-func (c cachedFile) LastPage() *kernelcache.LastPage { return &c.Handle.LastPage().LastPage }
+func (c cachedFile) Refills() *coherence.Refills   { return &c.Handle.Refills().Refills }
+func (c cachedFile) LastPage() *coherence.LastPage { return &c.Handle.LastPage().LastPage }
 
 // Read reads into the kernel's own buffer.
 func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
@@ -43,7 +43,7 @@ func (f *FS) read(ctx *requestContext, h *client.Handle, in *fuse.ReadIn, buf []
 	if in.ReadFlags&fuse.READ_LOCKOWNER != 0 { // read(2) past the cache names its owner; who fills pages does not
 		n, err = h.ReadPast(ctx, buf, in.Offset)
 		if err == nil {
-			f.cache.Pages.ShowGrowthAfterRead(ctx, cachedFile{h}, in.NodeId, kernelcache.HoldsNothing)
+			f.cache.Pages.ShowGrowthAfterRead(ctx, cachedFile{h}, in.NodeId, coherence.HoldsNothing)
 		}
 	} else {
 		ctx.spare.Store(int(in.Size) > os.Getpagesize()) // Only read-ahead fills several pages.
@@ -100,7 +100,7 @@ func (f *FS) writeFile(ctx *requestContext, file writeback.File, in *fuse.WriteI
 
 // write serves a WRITE of an ordinary file.
 func (f *FS) write(ctx *requestContext, h *client.Handle, in *fuse.WriteIn, data [][]byte) (int, error) {
-	return f.cache.Pages.Write(ctx, cachedFile{h}, in, data, func(plan kernelcache.WritePlan) (done kernelcache.WriteResult, err error) {
+	return f.cache.Pages.Write(ctx, cachedFile{h}, in, data, func(plan coherence.WritePlan) (done coherence.WriteResult, err error) {
 		w := client.Write{Data: plan.Data, Thread: in.Pid, Offset: plan.Offset, HasFlags: true, Direct: in.Flags&syscall.O_DIRECT != 0,
 			Mapped: plan.Mapped, Paged: plan.Paged, Append: plan.Append, LockEnd: pick[uint64](plan.KeepEnd, uint64(os.Getpagesize())+maxWrite, 0)}
 		w.Executed = plan.Executed
@@ -192,7 +192,7 @@ func (f *FS) Lseek(cancel <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut)
 	if err != nil {
 		return f.code("lseek", in.NodeId, err)
 	}
-	f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, kernelcache.HoldsInode)
+	f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, coherence.HoldsInode)
 	out.Offset = off
 	return fuse.OK
 }

@@ -9,11 +9,11 @@ import (
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/coherence"
 	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	"github.com/strakefs/strake/fs/mounttab"
 	"github.com/strakefs/strake/fs/wakeup"
-	"github.com/strakefs/strake/internal/fusermount"
+	"github.com/strakefs/strake/internal/client/fusermount"
 	"github.com/strakefs/strake/internal/mountpoint"
 	"github.com/strakefs/strake/internal/mountwatch"
 	"github.com/strakefs/strake/internal/takeover"
@@ -70,7 +70,7 @@ const (
 // Mount is a served mount.
 type Mount struct {
 	fs     *FS
-	kernel *kernelcache.Conn
+	kernel *coherence.Conn
 	dir    string
 	served chan struct{}
 	server *server
@@ -158,7 +158,7 @@ func Start(o MountOptions) (*Mount, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
 	}
-	k, err := kernelcache.NewConn(fd)
+	k, err := coherence.NewConn(fd)
 	if err != nil {
 		_ = unix.Close(fd)
 		undo()

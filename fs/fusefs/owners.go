@@ -5,7 +5,7 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 )
 
-// This file adds to a request the owners that the kernel has checked it with. kernelcache.Inodes says why.
+// This file adds to a request the owners that the kernel has checked it with. coherence.Inodes says why.
 
 // dirName is a name in the directory with the node number parent.
 type dirName struct {

@@ -8,18 +8,18 @@ import (
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/coherence"
 	"golang.org/x/sys/unix"
 )
 
 // Feature is something that a mount uses of its kernel or its privileges, and can do without.
-type Feature = kernelcache.Feature
+type Feature = coherence.Feature
 
 // Features lists all that a mount probes for.
-func Features() []Feature { return kernelcache.Features() }
+func Features() []Feature { return coherence.Features() }
 
 // CheckPageSize refuses a kernel whose pages are larger than 64 KiB.
-func CheckPageSize() error { return kernelcache.CheckPageSize() }
+func CheckPageSize() error { return coherence.CheckPageSize() }
 
 // Probe tells, by the names of Features, what a mount by this process would find. It reads the first request of a FUSE file system that it never
 // attaches anywhere, which takes CAP_SYS_ADMIN.
@@ -45,5 +45,5 @@ func Probe() (map[string]bool, error) {
 	if err != nil {
 		return nil, fmt.Errorf("probe of FUSE: %w", err)
 	}
-	return kernelcache.Probed((*fuse.InitIn)(unsafe.Pointer(&request[0]))), nil
+	return coherence.Probed((*fuse.InitIn)(unsafe.Pointer(&request[0]))), nil
 }

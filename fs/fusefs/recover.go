@@ -11,7 +11,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/coherence"
 	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	"github.com/strakefs/strake/fs/internal/procfs"
 )
@@ -23,7 +23,7 @@ const (
 	// resent marks the number of a request that the kernel has sent before.
 	resent = 1 << 63
 	// purgeTime bounds the purge. The servers evict a silent client after that time.
-	purgeTime = kernelcache.Timeout
+	purgeTime = coherence.Timeout
 	// purgePoll is how often the reader looks whether the purge is over, in milliseconds.
 	purgePoll = 2
 )
@@ -58,8 +58,8 @@ func repeatable(h *fuse.InHeader) bool {
 // recovery reads a mount's requests during the purge.
 type recovery struct {
 	fd    int
-	cache *kernelcache.Cache
-	purge *kernelcache.Purge
+	cache *coherence.Cache
+	purge *coherence.Purge
 	// dead is the worker's process. Its threads may still wait for their own requests.
 	dead int
 	// opens has the slots of the ledger's handles by the numbers of their requests.
@@ -71,15 +71,15 @@ type recovery struct {
 // Recover empties the kernel's caches after a crash. An error says that the mount cannot be served any more.
 func (n *Successor) Recover(ctx context.Context) error {
 	switch {
-	case !kernelcache.CanResend(n.init()):
+	case !coherence.CanResend(n.init()):
 		return errors.New("a mount survives a crash only from Linux 6.9 on")
 	case !n.ledger.Complete():
 		return errors.New("the mount had more inodes or open files than can be recorded")
 	}
 	proc := procfs.Mount()
-	cache := kernelcache.New(kernelcache.Options{Nodes: kernelcache.Nodes{Root: n.kept.Root}, Conn: n.conn, Proc: proc, Log: n.log, Ledger: n.ledger})
+	cache := coherence.New(coherence.Options{Nodes: coherence.Nodes{Root: n.kept.Root}, Conn: n.conn, Proc: proc, Log: n.log, Ledger: n.ledger})
 	cache.Init(n.init())
-	r := recovery{fd: n.kept.Connection, cache: cache, purge: kernelcache.NewPurge(cache), dead: n.ledger.Signer()}
+	r := recovery{fd: n.kept.Connection, cache: cache, purge: coherence.NewPurge(cache), dead: n.ledger.Signer()}
 	r.opens, r.handles = map[uint64]ledger.Slot{}, &n.ledger.Handles
 	n.ledger.Sign()
 	if err := errors.Join(unix.SetNonblock(r.fd, true), n.conn.Resend()); err != nil {
@@ -157,7 +157,7 @@ func (r *recovery) take(in, out []byte) {
 		forEachForgotten(in, r.cache.Inodes.Forget)
 		return
 	case h.Opcode == kernelWrite: // Every handle that can write is lost.
-		kernelcache.Takeover{Cache: r.cache}.RefuseWrite((*fuse.WriteIn)(unsafe.Pointer(h)))
+		coherence.Takeover{Cache: r.cache}.RefuseWrite((*fuse.WriteIn)(unsafe.Pointer(h)))
 		code = fuse.EIO
 	case h.Unique&resent != 0 && h.Opcode != kernelInterrupt && !repeatable(h), h.Pid != 0 && unix.Tgkill(r.dead, int(h.Pid), 0) == nil:
 		code = fuse.EIO

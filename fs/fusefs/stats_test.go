@@ -6,7 +6,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/coherence"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/stats"
 )
@@ -106,8 +106,8 @@ func BenchmarkCountedRequest(b *testing.B) {
 }
 
 // closedConn is a connection that has ended.
-func closedConn(t testing.TB) *kernelcache.Conn {
-	k, err := kernelcache.NewConn(int(os.Stderr.Fd()))
+func closedConn(t testing.TB) *coherence.Conn {
+	k, err := coherence.NewConn(int(os.Stderr.Fd()))
 	if err != nil {
 		t.Fatal(err)
 	}

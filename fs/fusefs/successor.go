@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/client"
-	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/coherence"
 	"github.com/strakefs/strake/fs/fusefs/internal/ledger"
 	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/internal/client/writeback"
 	"github.com/strakefs/strake/internal/takeover"
-	"github.com/strakefs/strake/internal/writeback"
 )
 
 // This file serves a mount that another process has made: see package takeover.
@@ -23,7 +23,7 @@ import (
 // Successor is a mount that this process does not serve yet.
 type Successor struct {
 	kept   takeover.Kept
-	conn   *kernelcache.Conn
+	conn   *coherence.Conn
 	ledger *ledger.Ledger
 	log    *slog.Logger
 	// held are the requests that Recover has read.
@@ -32,7 +32,7 @@ type Successor struct {
 
 // Inherit opens what a supervisor has kept of a mount, and changes nothing. Precondition: the predecessor has left or is dead.
 func Inherit(kept takeover.Kept, log *slog.Logger) (*Successor, error) {
-	conn, err := kernelcache.NewConn(kept.Connection)
+	conn, err := coherence.NewConn(kept.Connection)
 	if err != nil {
 		return nil, err
 	}

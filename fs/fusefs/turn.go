@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/coherence"
 	"github.com/strakefs/strake/fs/wakeup"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // This file decides which goroutines read the kernel's requests.
@@ -58,7 +58,7 @@ type turns struct {
 	asks     func() bool
 	spinners *wakeup.Spinners
 	// cache knows the internal requests, which are quick too; it may be nil.
-	cache   *kernelcache.Cache
+	cache   *coherence.Cache
 	workers sync.WaitGroup
 
 	mu      sync.Mutex

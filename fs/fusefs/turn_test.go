@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // Time stands still here, so no reader is started by the timer.

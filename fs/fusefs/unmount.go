@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/strakefs/strake/internal/fusermount"
+	"github.com/strakefs/strake/internal/client/fusermount"
 )
 
 // This file removes a mount from the tree. After umount -l another file system can take the mount point at any moment,

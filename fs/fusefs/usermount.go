@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"github.com/strakefs/strake/fs/mounttab"
-	"github.com/strakefs/strake/internal/fusermount"
+	"github.com/strakefs/strake/internal/client/fusermount"
 	"github.com/strakefs/strake/internal/mountpoint"
 	"golang.org/x/sys/unix"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/strakefs/strake/fs/ldlm"
-	"github.com/strakefs/strake/internal/fair"
+	"github.com/strakefs/strake/internal/base/fair"
 )
 
 // Caller is a system call that can find out its user and job. A context offers it under fair.Key.

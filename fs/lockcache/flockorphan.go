@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // orphanedFlocks are the withdrawals and unlocks whose callers were killed while the server was away. Later flock requests wait for

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/ldlm"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // This file is about calls that a Revoke waits for. The kernel drops pages by waiting for every READ that has locked one; such

@@ -9,7 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/erasure"
+	"github.com/strakefs/strake/internal/rules/erasure"
 )
 
 // This file computes the bytes of a coded stripe from the other shards of its set.

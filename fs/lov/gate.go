@@ -4,7 +4,7 @@ import (
 	"context"
 	"math"
 
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 	"golang.org/x/sync/semaphore"
 )
 

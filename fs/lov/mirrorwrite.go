@@ -10,7 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // outcomes is what a change has come to on each member of a mirror.

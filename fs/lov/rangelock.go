@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // rangeLock orders this client's overlapping writes to a mirrored file. They share their extent locks, and could otherwise reach two copies in

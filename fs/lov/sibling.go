@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // Two missing stripes of a set are decoded from the same shards, and a sequential reader needs them one after the other. So the read of one

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // Bounds of the pause before a request is repeated for which the MDT had no OST. The pause is a quarter of the time waited so far.

@@ -6,7 +6,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // mirroringMax bounds the users' MIRROR and TRASH requests in flight. Each holds a slot of the import while the MDT waits for locks, and this client may need

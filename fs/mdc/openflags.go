@@ -3,7 +3,7 @@ package mdc
 import (
 	"syscall"
 
-	"github.com/strakefs/strake/internal/posix"
+	"github.com/strakefs/strake/internal/rules/posix"
 )
 
 // wireOpenFlags converts flags of open(2) to those of a request, which are amd64's.

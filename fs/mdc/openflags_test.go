@@ -3,7 +3,7 @@ package mdc
 import (
 	"testing"
 
-	"github.com/strakefs/strake/internal/posix"
+	"github.com/strakefs/strake/internal/rules/posix"
 )
 
 func TestOpenFlagsOfArm64(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // Bounds of the pause between two requests about a thaw. The pause is an eighth of the time waited so far.

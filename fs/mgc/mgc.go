@@ -16,8 +16,8 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/atomicfile"
-	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/base/atomicfile"
+	"github.com/strakefs/strake/internal/base/disks"
 )
 
 // Kinds of targets on the wire.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // Sizes of the buffers that hold dirty data. A small one is a page of the machine, so that a random 4 KiB write costs

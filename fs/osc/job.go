@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/ldlm"
-	"github.com/strakefs/strake/internal/fair"
+	"github.com/strakefs/strake/internal/base/fair"
 )
 
 // Job is the job that works on a file, and its user, for the OSTs' statistics and queues. The file's objects share it. Its zero value is none. Safe for concurrent use.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // loose bounds the reads and writes in flight that go under no lock of this client. Such a request may wait at the OST for who

@@ -14,7 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/near"
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // This file reads objects of an OST on this host from the files that it hands out (package near). Such a read takes a lock that the OST has

@@ -14,7 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // Holder is the file that an object belongs to. Its methods are called with the object's mutex held: they must not wait

@@ -7,8 +7,8 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/fair"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/fair"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // This file keeps a user whom the OST delays for a rate limit from holding up the mount's other users. That user's requests take turns before

@@ -8,7 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // postponedMax bounds the bytes of a mount's postponed writes. It is a quarter of the default for dirty data.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // ageList links blocks with dirty data, oldest first.

@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/fair"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/fair"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // DefaultInFlightBytes is the default of SetInFlightBytes: eight full requests.

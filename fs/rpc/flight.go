@@ -10,7 +10,7 @@ import (
 
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // indexBits of an xid name the flight, so that a reply finds its request without a search. The bits above grow with each

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // This file connects an import with ImportOptions.OnDemand when it is used, and disconnects it when its owner says so.

@@ -9,7 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // checksumTries is how often a bulk transfer that arrives damaged is sent in all. One damaged frame is the network's

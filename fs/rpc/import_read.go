@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // Each connection of an import has a reader goroutine. To wake a caller for every reply costs a thread switch: 40 µs to

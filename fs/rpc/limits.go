@@ -13,7 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/fair"
+	"github.com/strakefs/strake/internal/base/fair"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // pipeBufferSize is what one direction of a pipe holds when nobody reads. It fits the small frames of all requests in

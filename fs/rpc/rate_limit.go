@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/fair"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/fair"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // This file is what connections do for a target's rate limits. The server marks the replies to requests that were over a limit

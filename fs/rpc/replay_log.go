@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // DefaultReplayMax is what a replay log may hold: the work of several commits of a busy client.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/fair"
+	"github.com/strakefs/strake/internal/base/fair"
 )
 
 // This file bounds the memory of all reads and writes at a server: max_memory_mb. Only bulk connections wait for it, so pings, lock requests

@@ -6,8 +6,8 @@ import (
 	"math/bits"
 	"sync"
 
-	"github.com/strakefs/strake/internal/fair"
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/fair"
+	"github.com/strakefs/strake/internal/base/handover"
 )
 
 // MaxInFlightLimit is the largest max_rpcs_in_flight. Two sets of slots and the reserve stay below indexLimit.

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/strakefs/strake/internal/fair"
+	"github.com/strakefs/strake/internal/base/fair"
 )
 
 func TestSlotsGiveTheLowestNumber(t *testing.T) {

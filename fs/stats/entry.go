@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/internal/base/units"
 )
 
 // ErrReadOnly is returned by [Entry.Set] for what has no setter.

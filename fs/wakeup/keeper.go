@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/cadence"
+	"github.com/strakefs/strake/internal/base/cadence"
 )
 
 // Device is the kernel's file for the latency that a process can bear.

@@ -3,7 +3,7 @@ package wire
 import (
 	"hash/crc32"
 
-	"github.com/strakefs/strake/internal/crc32c"
+	"github.com/strakefs/strake/internal/base/crc32c"
 )
 
 // Castagnoli is the polynomial of every checksum on the wire.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/phrase"
+	"github.com/strakefs/strake/internal/base/phrase"
 )
 
 // dashboardNotice is how long before its end a dashboard's certificate is a finding. Tools that renew one do so earlier.

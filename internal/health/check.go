@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/base/phrase"
 	"github.com/strakefs/strake/internal/membership"
-	"github.com/strakefs/strake/internal/phrase"
 )
 
 // Cluster is what one process knows of the servers. Make it with [NewCluster], and fill in what else is known.

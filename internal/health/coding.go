@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/phrase"
+	"github.com/strakefs/strake/internal/base/phrase"
 	"github.com/strakefs/strake/internal/redundancy"
 )
 

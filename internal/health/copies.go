@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/base/phrase"
 	"github.com/strakefs/strake/internal/membership"
-	"github.com/strakefs/strake/internal/phrase"
 	"github.com/strakefs/strake/internal/redundancy"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/phrase"
+	"github.com/strakefs/strake/internal/base/phrase"
 )
 
 // inOutage reports whether the finding about its server or its disk says all about a target.

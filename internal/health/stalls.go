@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/phrase"
+	"github.com/strakefs/strake/internal/base/phrase"
 )
 
 // This file makes findings of requests that have waited long. Their subject is the request, not the part that it waits

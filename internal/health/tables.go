@@ -5,7 +5,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/phrase"
+	"github.com/strakefs/strake/internal/base/phrase"
 )
 
 const (

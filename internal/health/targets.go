@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/space"
+	"github.com/strakefs/strake/internal/rules/space"
 )
 
 // The shares of a target's space or inodes in use from which they are a finding.

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/alert"
+	"github.com/strakefs/strake/internal/admin/alert"
+	"github.com/strakefs/strake/internal/base/phrase"
 	"github.com/strakefs/strake/internal/membership"
-	"github.com/strakefs/strake/internal/phrase"
 )
 
 // This file is about the facts that cannot be read now. Their findings are neither true nor false.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/alert"
+	"github.com/strakefs/strake/internal/admin/alert"
 	"github.com/strakefs/strake/internal/maintenance"
 	"github.com/strakefs/strake/internal/redundancy"
 )

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/alert"
+	"github.com/strakefs/strake/internal/admin/alert"
+	"github.com/strakefs/strake/internal/base/phrase"
 	"github.com/strakefs/strake/internal/maintenance"
-	"github.com/strakefs/strake/internal/phrase"
 )
 
 // Upkeep is what the process that serves the MDT reports about maintenance, alerts, keys and snapshots.

@@ -9,7 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/phrase"
+	"github.com/strakefs/strake/internal/base/phrase"
 	"github.com/strakefs/strake/internal/redundancy"
 )
 

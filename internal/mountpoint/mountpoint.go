@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/mounttab"
-	"github.com/strakefs/strake/internal/fusermount"
+	"github.com/strakefs/strake/internal/client/fusermount"
 )
 
 // Guard says when a client that stops leaves its mount point blocked.

@@ -3,7 +3,7 @@ package redundancy
 import (
 	"fmt"
 
-	"github.com/strakefs/strake/internal/phrase"
+	"github.com/strakefs/strake/internal/base/phrase"
 )
 
 // Coding is the state of erasure coding. It is zero while nothing uses it.

@@ -6,8 +6,8 @@ import (
 	"net"
 	"slices"
 
+	"github.com/strakefs/strake/internal/base/phrase"
 	"github.com/strakefs/strake/internal/membership"
-	"github.com/strakefs/strake/internal/phrase"
 )
 
 // Margin is how many disks, or else how many servers, can fail at once, whichever they are. Each target and replica counts as one disk.

@@ -11,7 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
-	"github.com/strakefs/strake/internal/spill"
+	"github.com/strakefs/strake/internal/base/spill"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/ost"

@@ -11,8 +11,8 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/client/session"
 	"github.com/strakefs/strake/internal/health"
-	"github.com/strakefs/strake/internal/session"
 	"github.com/strakefs/strake/server"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
-	"github.com/strakefs/strake/internal/session"
-	"github.com/strakefs/strake/internal/writeback"
+	"github.com/strakefs/strake/internal/client/session"
+	"github.com/strakefs/strake/internal/client/writeback"
 )
 
 // allocMeter counts the allocations of steps in two sessions and their servers. It reads the heap profile, because the process's total has

@@ -23,8 +23,8 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/session"
-	"github.com/strakefs/strake/internal/writeback"
+	"github.com/strakefs/strake/internal/client/session"
+	"github.com/strakefs/strake/internal/client/writeback"
 )
 
 // mount is a session, with its parts at hand.

@@ -14,7 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/virtual"
-	"github.com/strakefs/strake/internal/session"
+	"github.com/strakefs/strake/internal/client/session"
 )
 
 // mountOnDemand starts a session with a value of max_eager_osts.

@@ -11,8 +11,8 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/session"
-	"github.com/strakefs/strake/internal/writeback"
+	"github.com/strakefs/strake/internal/client/session"
+	"github.com/strakefs/strake/internal/client/writeback"
 )
 
 func (s *cluster) mdtLockFigure(name string) int {

@@ -11,7 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/session"
+	"github.com/strakefs/strake/internal/client/session"
 )
 
 // callerTree is a directory tree in which several users make calls through one session, without a kernel.

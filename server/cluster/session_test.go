@@ -19,7 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
-	"github.com/strakefs/strake/internal/session"
+	"github.com/strakefs/strake/internal/client/session"
 )
 
 // These variables make a test process an MDS.

@@ -13,7 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/session"
+	"github.com/strakefs/strake/internal/client/session"
 )
 
 // sharer is a mount whose requests and recalls are counted.

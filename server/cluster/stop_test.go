@@ -15,7 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/limit"
+	"github.com/strakefs/strake/internal/admin/limit"
 	"github.com/strakefs/strake/internal/mountpoint"
 )
 

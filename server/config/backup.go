@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/internal/base/units"
 )
 
 // Backups is a schedule of backups. The zero value makes none.

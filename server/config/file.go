@@ -9,7 +9,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"github.com/strakefs/strake/internal/yamlerror"
+	"github.com/strakefs/strake/internal/base/yamlerror"
 )
 
 // maxFileBytes bounds a configuration file. The longest sensible one is a few KiB; past a MiB somebody named

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/internal/base/units"
 )
 
 // DefaultCertDir is where a client keeps its certificates.

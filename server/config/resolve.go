@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/internal/base/units"
 )
 
 // Defaults and limits of single keys.

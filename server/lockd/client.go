@@ -12,7 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/longlock"
+	"github.com/strakefs/strake/internal/base/longlock"
 )
 
 // Peer is a client's control connection; *rpc.Conn is one.

@@ -20,7 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/posix"
+	"github.com/strakefs/strake/internal/rules/posix"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/memdev"

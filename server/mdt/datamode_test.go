@@ -5,7 +5,7 @@ import (
 
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/posix"
+	"github.com/strakefs/strake/internal/rules/posix"
 )
 
 // TestDataLockMode follows a writer's DOM lock through closes and opens. The lock is a read lock if another client gets one with its open.

@@ -9,7 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/posix"
+	"github.com/strakefs/strake/internal/rules/posix"
 )
 
 // These bound the bytes of the layout and of the capabilities of a file that is opened ahead, and keep the reply within wire.BodyMax.

@@ -7,7 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/posix"
+	"github.com/strakefs/strake/internal/rules/posix"
 )
 
 // TestKernelCheckCoversOnlyWhatTheKernelSaw: a name that another client has given to somebody's file meanwhile is not opened or removed on its strength.

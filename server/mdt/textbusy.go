@@ -8,7 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/posix"
+	"github.com/strakefs/strake/internal/rules/posix"
 )
 
 // This file keeps a file from being written on one client while it runs as a program on another: whoever comes second gets ETXTBSY. Within one

@@ -3,7 +3,7 @@ package mdt
 import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
-	"github.com/strakefs/strake/internal/fair"
+	"github.com/strakefs/strake/internal/base/fair"
 	"github.com/strakefs/strake/server/internal/throttle"
 	"github.com/strakefs/strake/server/target"
 )

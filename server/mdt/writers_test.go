@@ -6,7 +6,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/posix"
+	"github.com/strakefs/strake/internal/rules/posix"
 )
 
 // A writer changes objects as soon as it has the reply. If it then dies with the MDT, nobody replays its request.

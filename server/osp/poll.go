@@ -10,7 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/cadence"
+	"github.com/strakefs/strake/internal/base/cadence"
 	"github.com/strakefs/strake/server/internal/incarnation"
 )
 

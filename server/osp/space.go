@@ -7,7 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/space"
+	"github.com/strakefs/strake/internal/rules/space"
 )
 
 // This file accounts for the OSTs' space, and reports it to clients that have no connection to them.

@@ -8,7 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/fair"
+	"github.com/strakefs/strake/internal/base/fair"
 	"github.com/strakefs/strake/server/target"
 )
 

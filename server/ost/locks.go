@@ -20,7 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/fair"
+	"github.com/strakefs/strake/internal/base/fair"
 	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/quota/qsd"

@@ -50,7 +50,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/internal/mountpoint"
-	"github.com/strakefs/strake/internal/testport"
+	"github.com/strakefs/strake/internal/testkit/testport"
 	"github.com/strakefs/strake/server/forgetfs"
 	"golang.org/x/sys/unix"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/longlock"
+	"github.com/strakefs/strake/internal/base/longlock"
 	"github.com/strakefs/strake/store"
 )
 

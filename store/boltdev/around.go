@@ -1,7 +1,7 @@
 package boltdev
 
 import (
-	"github.com/strakefs/strake/internal/memlimit"
+	"github.com/strakefs/strake/internal/base/memlimit"
 	bolt "go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
 )

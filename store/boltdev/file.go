@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/internal/longlock"
+	"github.com/strakefs/strake/internal/base/longlock"
 	"golang.org/x/sys/unix"
 )
 

@@ -8,7 +8,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/strakefs/strake/internal/spill"
+	"github.com/strakefs/strake/internal/base/spill"
 	"github.com/strakefs/strake/store"
 )
 

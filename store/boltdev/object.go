@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/internal/longlock"
+	"github.com/strakefs/strake/internal/base/longlock"
 	"github.com/strakefs/strake/store"
 	"golang.org/x/sys/unix"
 )

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/internal/base/units"
 	"github.com/strakefs/strake/ui/bench/load"
 	"github.com/strakefs/strake/ui/terminal"
 )

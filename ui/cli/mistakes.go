@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"github.com/strakefs/strake/internal/phrase"
+	"github.com/strakefs/strake/internal/base/phrase"
 )
 
 // This file looks for the mistakes in a command line that cobra would blame on something else, or would pass over.

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/mounttab"
-	"github.com/strakefs/strake/internal/fusermount"
+	"github.com/strakefs/strake/internal/client/fusermount"
 	"github.com/strakefs/strake/internal/mountpoint"
 	"github.com/strakefs/strake/server/config"
 )

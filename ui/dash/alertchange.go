@@ -7,8 +7,8 @@ import (
 
 	"github.com/labstack/echo/v4"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/alert"
-	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/internal/admin/alert"
+	"github.com/strakefs/strake/internal/base/units"
 	"github.com/strakefs/strake/ui/internal/manage"
 )
 

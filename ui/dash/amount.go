@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/strakefs/strake/internal/phrase"
-	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/internal/base/phrase"
+	"github.com/strakefs/strake/internal/base/units"
 	"github.com/strakefs/strake/ui/terminal"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/strakefs/strake/fs/mounttab"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/phrase"
+	"github.com/strakefs/strake/internal/base/phrase"
 )
 
 // backupRequest is the body of POST /api/v1/cluster/backup. The server names the file, so that a browser can replace none.

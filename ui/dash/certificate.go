@@ -17,7 +17,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strakefs/strake/internal/atomicfile"
+	"github.com/strakefs/strake/internal/base/atomicfile"
 )
 
 // The certificate that a dashboard makes for itself, in its data folder.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/cadence"
+	"github.com/strakefs/strake/internal/base/cadence"
 	"github.com/strakefs/strake/internal/health"
 )
 

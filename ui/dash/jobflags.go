@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/phrase"
+	"github.com/strakefs/strake/internal/base/phrase"
 )
 
 // This file flags the jobs whose requests or bytes far exceed what they read.

@@ -8,7 +8,7 @@ import (
 	"github.com/labstack/echo/v4"
 
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/limit"
+	"github.com/strakefs/strake/internal/admin/limit"
 	"github.com/strakefs/strake/ui/internal/owners"
 )
 

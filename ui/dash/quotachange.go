@@ -13,8 +13,8 @@ import (
 	"github.com/labstack/echo/v4"
 
 	"github.com/strakefs/strake/fs/virtual"
-	"github.com/strakefs/strake/internal/phrase"
-	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/internal/base/phrase"
+	"github.com/strakefs/strake/internal/base/units"
 	"github.com/strakefs/strake/ui/internal/owners"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/base/disks"
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/internal/redundancy"

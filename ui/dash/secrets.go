@@ -15,7 +15,7 @@ import (
 	"syscall"
 
 	"github.com/strakefs/strake/internal/account"
-	"github.com/strakefs/strake/internal/atomicfile"
+	"github.com/strakefs/strake/internal/base/atomicfile"
 )
 
 // The files with which people log in, in a data folder, mode 0600.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/base/disks"
 	"github.com/strakefs/strake/internal/maintenance"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/internal/base/units"
 )
 
 // settingsChange is the body of PUT /api/v1/cluster/settings. What is left out stays.

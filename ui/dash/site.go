@@ -11,7 +11,7 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/base/disks"
 	"github.com/strakefs/strake/internal/health"
 )
 

@@ -13,10 +13,10 @@ import (
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/account"
-	"github.com/strakefs/strake/internal/alert"
+	"github.com/strakefs/strake/internal/admin/alert"
+	"github.com/strakefs/strake/internal/base/units"
 	"github.com/strakefs/strake/internal/maintenance"
 	"github.com/strakefs/strake/internal/membership"
-	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/internal/manage"
 )
 

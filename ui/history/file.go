@@ -12,7 +12,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/strakefs/strake/internal/atomicfile"
+	"github.com/strakefs/strake/internal/base/atomicfile"
 )
 
 const magic = "strakeH1"

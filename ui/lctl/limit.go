@@ -9,7 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/limit"
+	"github.com/strakefs/strake/internal/admin/limit"
 	"github.com/strakefs/strake/ui/internal/owners"
 	"github.com/strakefs/strake/ui/param"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/base/disks"
 	"github.com/strakefs/strake/ui/param"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/internal/base/units"
 )
 
 // cutSign cuts + or - off a value: more than it, or less; 0 for neither.

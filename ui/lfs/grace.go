@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/internal/base/units"
 )
 
 // graceMaxSec is the longest grace time, 2^48-1 seconds.

@@ -13,7 +13,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/internal/yamlerror"
+	"github.com/strakefs/strake/internal/base/yamlerror"
 )
 
 // layoutFileMax bounds the file that --yaml names, in bytes: a layout of layout.MaxComponents components with all their objects takes less.

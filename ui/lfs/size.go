@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/internal/base/units"
 )
 
 // suffixes of sizes, each 1024 times the one before; the first is 1024.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/cadence"
-	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/base/cadence"
+	"github.com/strakefs/strake/internal/base/disks"
 )
 
 // maxDevices bounds the disks and the network interfaces that are shown each: a machine

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/strakefs/strake/internal/alert"
+	"github.com/strakefs/strake/internal/admin/alert"
 	"github.com/strakefs/strake/ui/internal/manage"
 	"github.com/strakefs/strake/ui/terminal"
 )

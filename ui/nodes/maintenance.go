@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/base/phrase"
+	"github.com/strakefs/strake/internal/base/units"
 	"github.com/strakefs/strake/internal/maintenance"
-	"github.com/strakefs/strake/internal/phrase"
-	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/internal/manage"
 )
 

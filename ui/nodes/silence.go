@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/alert"
-	"github.com/strakefs/strake/internal/phrase"
-	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/internal/admin/alert"
+	"github.com/strakefs/strake/internal/base/phrase"
+	"github.com/strakefs/strake/internal/base/units"
 	"github.com/strakefs/strake/ui/internal/manage"
 )
 

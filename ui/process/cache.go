@@ -2,7 +2,7 @@ package process
 
 import (
 	"github.com/strakefs/strake/fs/osc"
-	"github.com/strakefs/strake/internal/memlimit"
+	"github.com/strakefs/strake/internal/base/memlimit"
 )
 
 // memoryBytes is the machine's memory or the cgroup's, 0 where it is not known.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/mgc"
-	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/base/disks"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/dash"
 )

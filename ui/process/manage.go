@@ -8,7 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/account"
-	"github.com/strakefs/strake/internal/atomicfile"
+	"github.com/strakefs/strake/internal/base/atomicfile"
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/ui/internal/manage"

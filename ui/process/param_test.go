@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strakefs/strake/internal/testport"
+	"github.com/strakefs/strake/internal/testkit/testport"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/lctl"
 	"github.com/strakefs/strake/ui/param"

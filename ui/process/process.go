@@ -20,7 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/base/disks"
 	"github.com/strakefs/strake/internal/mountpoint"
 	"github.com/strakefs/strake/internal/mountwatch"
 	"github.com/strakefs/strake/internal/takeover"

@@ -17,7 +17,7 @@ import (
 
 	"github.com/strakefs/strake/assets"
 	"github.com/strakefs/strake/fs/mounttab"
-	"github.com/strakefs/strake/internal/atomicfile"
+	"github.com/strakefs/strake/internal/base/atomicfile"
 	"github.com/strakefs/strake/server/config"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/strakefs/strake/assets"
-	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/base/disks"
 	"github.com/strakefs/strake/server/config"
 )
 

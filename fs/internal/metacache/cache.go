@@ -9,7 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/internal/lmv"
 	"github.com/strakefs/strake/fs/ldlm"
-	"github.com/strakefs/strake/internal/nameset"
+	"github.com/strakefs/strake/internal/client/nameset"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/posix"
+	"github.com/strakefs/strake/internal/rules/posix"
 )
 
 // This file decides from the cache which opens need no request. Package mdc keeps them, and registers them with the MDT.

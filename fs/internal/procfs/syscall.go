@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/strakefs/strake/internal/handover"
+	"github.com/strakefs/strake/internal/base/handover"
 	"golang.org/x/sys/unix"
 )
 

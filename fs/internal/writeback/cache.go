@@ -1,8 +1,8 @@
 // Package writeback keeps the type of the exported field fusefs.Options.WriteBack under the path that it has in 0.2.0. The cache itself is in
-// internal/writeback, where the session can import it.
+// internal/client/writeback, where the session can import it.
 package writeback
 
-import "github.com/strakefs/strake/internal/writeback"
+import "github.com/strakefs/strake/internal/client/writeback"
 
 // Cache is a write-back cache.
 type Cache struct{ *writeback.Cache }

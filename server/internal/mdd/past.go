@@ -3,7 +3,7 @@ package mdd
 import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/posix"
+	"github.com/strakefs/strake/internal/rules/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/near"
-	"github.com/strakefs/strake/internal/crc32c"
+	"github.com/strakefs/strake/internal/base/crc32c"
 	"github.com/strakefs/strake/store"
 )
 

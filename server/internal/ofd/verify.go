@@ -7,7 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/internal/crc32c"
+	"github.com/strakefs/strake/internal/base/crc32c"
 	"github.com/strakefs/strake/store"
 	"golang.org/x/sys/unix"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/internal/handover"
-	"github.com/strakefs/strake/internal/space"
+	"github.com/strakefs/strake/internal/base/handover"
+	"github.com/strakefs/strake/internal/rules/space"
 	"github.com/strakefs/strake/server/internal/heal"
 )
 

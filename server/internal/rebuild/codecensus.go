@@ -7,7 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/internal/redundancy"
-	"github.com/strakefs/strake/internal/space"
+	"github.com/strakefs/strake/internal/rules/space"
 )
 
 // This file counts the files with an erasure code.

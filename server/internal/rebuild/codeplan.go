@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/internal/space"
+	"github.com/strakefs/strake/internal/rules/space"
 )
 
 // This file chooses the steps for components with an erasure code. Like plan.go it does no I/O.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/internal/space"
+	"github.com/strakefs/strake/internal/rules/space"
 )
 
 // codedSituationOf makes a settled file with the code 2+1, on OSTs as for situationOf. objects has the OSTs of each stripe's copies, and for a

@@ -12,7 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/erasure"
+	"github.com/strakefs/strake/internal/rules/erasure"
 	"github.com/strakefs/strake/server/internal/heal"
 	"golang.org/x/sync/errgroup"
 )

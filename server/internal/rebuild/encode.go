@@ -10,7 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/space"
+	"github.com/strakefs/strake/internal/rules/space"
 	"github.com/strakefs/strake/server/internal/heal"
 	"golang.org/x/sync/errgroup"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/internal/space"
+	"github.com/strakefs/strake/internal/rules/space"
 )
 
 func TestCopiesUnderWayLeaveHeadroom(t *testing.T) {

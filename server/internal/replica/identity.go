@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/atomicfile"
+	"github.com/strakefs/strake/internal/base/atomicfile"
 	"github.com/strakefs/strake/server/internal/raftlog"
 	"github.com/strakefs/strake/store"
 )

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/atomicfile"
+	"github.com/strakefs/strake/internal/base/atomicfile"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/alert"
+	"github.com/strakefs/strake/internal/admin/alert"
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/server/internal/sim/model"
 )

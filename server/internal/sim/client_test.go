@@ -17,9 +17,9 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/session"
-	"github.com/strakefs/strake/internal/simnet"
-	"github.com/strakefs/strake/internal/writeback"
+	"github.com/strakefs/strake/internal/client/session"
+	"github.com/strakefs/strake/internal/client/writeback"
+	"github.com/strakefs/strake/internal/testkit/simnet"
 )
 
 // clientCacheBytes bounds a client's dirty data.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/simdisk"
-	"github.com/strakefs/strake/internal/simnet"
+	"github.com/strakefs/strake/internal/testkit/simdisk"
+	"github.com/strakefs/strake/internal/testkit/simnet"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/store/boltdev"

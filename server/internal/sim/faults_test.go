@@ -11,7 +11,7 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/internal/health"
-	"github.com/strakefs/strake/internal/simdisk"
+	"github.com/strakefs/strake/internal/testkit/simdisk"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/check"
 	"github.com/strakefs/strake/server/internal/sim/model"

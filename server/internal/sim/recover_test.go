@@ -16,7 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/health"
-	"github.com/strakefs/strake/internal/simdisk"
+	"github.com/strakefs/strake/internal/testkit/simdisk"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/internal/sim/model"
 )

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strakefs/strake/internal/simdisk"
-	"github.com/strakefs/strake/internal/simnet"
+	"github.com/strakefs/strake/internal/testkit/simdisk"
+	"github.com/strakefs/strake/internal/testkit/simnet"
 	"github.com/strakefs/strake/server/internal/sim/model"
 )
 

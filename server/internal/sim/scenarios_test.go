@@ -14,8 +14,8 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/simdisk"
 	"github.com/strakefs/strake/internal/snapshots"
+	"github.com/strakefs/strake/internal/testkit/simdisk"
 	"github.com/strakefs/strake/server/internal/sim/model"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/strakefs/strake/internal/limit"
+	"github.com/strakefs/strake/internal/admin/limit"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/limit"
+	"github.com/strakefs/strake/internal/admin/limit"
 )
 
 // pollEvery is how often a waiting request looks for a recall, and for a change of the rules.

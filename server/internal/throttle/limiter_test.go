@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/limit"
+	"github.com/strakefs/strake/internal/admin/limit"
 )
 
 type request struct {

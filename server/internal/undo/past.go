@@ -9,7 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/crc32c"
+	"github.com/strakefs/strake/internal/base/crc32c"
 	"github.com/strakefs/strake/server/internal/history"
 	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/store"

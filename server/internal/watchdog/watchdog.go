@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strakefs/strake/internal/cadence"
+	"github.com/strakefs/strake/internal/base/cadence"
 )
 
 // Options of a watchdog. Only Dir is needed. Except for Probe and Present, the functions must not wait.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/cadence"
+	"github.com/strakefs/strake/internal/base/cadence"
 	"github.com/strakefs/strake/server/quota"
 )
 

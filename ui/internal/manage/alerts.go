@@ -8,8 +8,8 @@ import (
 
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/alert"
-	"github.com/strakefs/strake/internal/cadence"
+	"github.com/strakefs/strake/internal/admin/alert"
+	"github.com/strakefs/strake/internal/base/cadence"
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/membership"
 )

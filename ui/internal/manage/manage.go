@@ -14,7 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/account"
-	"github.com/strakefs/strake/internal/alert"
+	"github.com/strakefs/strake/internal/admin/alert"
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/maintenance"
 	"github.com/strakefs/strake/internal/membership"

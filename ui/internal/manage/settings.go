@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/internal/account"
-	"github.com/strakefs/strake/internal/alert"
+	"github.com/strakefs/strake/internal/admin/alert"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/alert"
+	"github.com/strakefs/strake/internal/admin/alert"
 )
 
 type memoryDocuments map[string][]byte

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/strakefs/strake/fs/virtual"
-	"github.com/strakefs/strake/internal/limit"
+	"github.com/strakefs/strake/internal/admin/limit"
 )
 
 // Resolve replaces the name of a rule's user or group by its number. It leaves other rules as they are.

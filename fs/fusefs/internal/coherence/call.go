@@ -1,0 +1,126 @@
+package coherence
+
+import (
+	"context"
+	"runtime"
+	"sync/atomic"
+	"time"
+
+	"github.com/strakefs/strake/internal/base/handover"
+	"golang.org/x/sys/unix"
+)
+
+// This file waits for system calls by observing their threads through proc(5), since FUSE does not tell what a notification is waiting for.
+
+// kernelCall is a system call that may block in the kernel for as long as one of this mount's requests is unanswered. It runs on a thread of its own.
+type kernelCall struct {
+	// done is closed when the call has returned err.
+	done   chan struct{}
+	err    error
+	thread atomic.Uint32
+}
+
+// startCall starts fn, which makes the call.
+func (m *mount) startCall(fn func() error) *kernelCall {
+	c := &kernelCall{done: make(chan struct{})}
+	m.wait.Go(func() {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		c.thread.Store(uint32(unix.Gettid()))
+		c.err = fn()
+		close(c.done)
+	})
+	return c
+}
+
+// startBoundedCall is startCall if slots has room, and else returns nil.
+func (m *mount) startBoundedCall(slots chan struct{}, fn func() error) *kernelCall {
+	select {
+	case slots <- struct{}{}:
+	default:
+		return nil
+	}
+	return m.startCall(func() error {
+		defer func() { <-slots }()
+		return fn()
+	})
+}
+
+// startBounded runs fn in the background if slots has room. The channel is closed when fn has returned, and nil if it was not begun.
+func (m *mount) startBounded(slots chan struct{}, fn func(ctx context.Context)) <-chan struct{} {
+	select {
+	case slots <- struct{}{}:
+	default:
+		return nil
+	}
+	done := make(chan struct{})
+	m.wait.Go(func() {
+		fn(m.life)
+		<-slots
+		close(done)
+	})
+	return done
+}
+
+// blocked reports whether the call sleeps on a lock of the kernel. A call that the scheduler has merely not run yet is not blocked.
+func (m *mount) blocked(c *kernelCall) bool {
+	thread := c.thread.Load()
+	return thread != 0 && m.proc.State(thread).Code == 'D' && !closed(c.done)
+}
+
+// awaitCall waits until a call has returned, and reports false if it is blocked instead. One look can meet a short sleep in the kernel, so it takes two
+// in a row, and none before patience has passed.
+func (m *mount) awaitCall(c *kernelCall, patience time.Duration) (returned bool) {
+	began, looks := time.Now(), 0
+	_ = poll(context.Background(), c.done, func() bool {
+		looks++
+		if time.Since(began) < patience || !m.blocked(c) {
+			looks = 0
+		}
+		return looks == 2
+	})
+	return closed(c.done)
+}
+
+func closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// Bounds of the pause between two looks at the kernel's state.
+const (
+	pollFirst = 50 * time.Microsecond
+	pollMost  = 2 * time.Millisecond
+)
+
+// poll waits until done is closed or until reached, which it calls after each pause, reports true. done may be nil. The error is ctx's.
+func poll(ctx context.Context, done <-chan struct{}, reached func() bool) error {
+	handover.WillWait(ctx)
+	pause := time.NewTimer(pollFirst)
+	defer pause.Stop()
+	for wait := pollFirst; ; pause.Reset(wait) {
+		select {
+		case <-done:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-pause.C:
+		}
+		if reached() {
+			return nil
+		}
+		wait = min(2*wait, pollMost)
+	}
+}
+
+// pollUntil is poll for a state that may be reached already.
+func pollUntil(ctx context.Context, reached func() bool) error {
+	if reached() {
+		return nil
+	}
+	return poll(ctx, nil, reached)
+}
