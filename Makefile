@@ -6,7 +6,7 @@ export PATH := $(PATH):/usr/local/go/bin
 export GOTOOLCHAIN ?= auto
 
 VERSION   := $(shell .ci/version)
-# Functions begin at cache lines. Otherwise a change that only moves code can cost a tenth of the rate of reads (docs/bench.md).
+# Functions begin at cache lines. Otherwise a change that only moves code can cost a tenth of the rate of reads (docs/experiments.md).
 GOBUILD    = CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -funcalign=64 -X main.version=$(VERSION)"
 # The settings of GOBUILD that the build cache goes by: with them every step, and every checkout, shares compiled packages.
 GOENV      = GOGC=400 CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath"
@@ -14,7 +14,7 @@ GOENV      = GOGC=400 CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath"
 INPROCESS  = $$(go list ./... | grep -v '/server/suite')
 FUZZTIME  ?= 10m
 
-.PHONY: up down build bundle types test soak lint bench bench-check fuzz race proto clean deb tar image docs vuln govulncheck reproducible test-packages
+.PHONY: up down build bundle types test soak lint bench bench-check fuzz race proto clean deb tar packages image docs vuln govulncheck reproducible test-packages
 .PHONY: test-ci test-full test-counts simulate runner run-kernels
 .PHONY: test-page-sizes test-kernels test-kernels-short run-tests memory suite idle-check check check-source check-vet check-modules check-static check-api check-arm64
 
@@ -43,6 +43,9 @@ types:
 # Packages take the licences of the page's parts from the npm packages.
 deb tar: bundle build
 	@.ci/package $@ bin/strake $(VERSION) bin/dist
+
+packages: deb tar
+	cd bin/dist && sha256sum -- *.deb *.tar.gz >SHA256SUMS
 
 image: bundle build
 	.ci/image bin/strake -t strake
