@@ -8,7 +8,7 @@ import (
 	"github.com/strakefs/strake/internal/base/handover"
 )
 
-// This file closes a new small file for which another client is waiting (docs/design.md, "Hand-over"). One request carries the bytes and
+// This file closes a new small file for which another client is waiting (docs/design-locks.md, "Hand-over"). One request carries the bytes and
 // the size, makes the mount an idle writer, and gives up the locks that the other client would have to recall.
 //
 // Invariant: no call changes the file while that request is under way. The MDT may have made a read lock of the write lock already.

@@ -10,7 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 )
 
-// This file opens directories and small files for reading without a request (docs/design.md, "Local opens").
+// This file opens directories and small files for reading without a request (docs/design-locks.md, "Local opens").
 
 // pagesInDoubt is for how long opens do not count on the kernel's pages, after it has proved to have dropped those of one file. An open that
 // asks the MDT gets the bytes in one request, often with those of the next files; a local one then takes two.

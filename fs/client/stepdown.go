@@ -15,7 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
-// This file makes a writer that does not write cost other clients nothing (docs/design.md, "Idle writers").
+// This file makes a writer that does not write cost other clients nothing (docs/design-locks.md, "Idle writers").
 //
 // Invariant: the size of a file changes only between beginChange and endChange, and the mount does not step down in between.
 

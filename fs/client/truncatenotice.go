@@ -12,7 +12,7 @@ import (
 	"github.com/strakefs/strake/internal/base/handover"
 )
 
-// This file announces a truncate to the file's other writers, and serves their notices (docs/design.md, "Truncates").
+// This file announces a truncate to the file's other writers, and serves their notices (docs/design-kernel.md, "Truncates").
 
 // WritePauser is a Kernel that can pause the writes to a file while another client truncates it. No method waits.
 type WritePauser interface {

@@ -14,7 +14,7 @@ import (
 // This file lets one thread have the requests of several tasks at the servers, on a host with few processors. Such a request runs as a coroutine of the only
 // reader. Where it would wait for its reply it parks, and the reader goes on with the kernel's next request, or with one whose reply has come. A request
 // whose reply is late is dismissed: it goes on in a goroutine of its own, as if it had never parked. Parking gives 1.24 times the unlinks of 16 tasks
-// (docs/design.md, "Scheduling").
+// (docs/design-client.md, "Scheduling").
 //
 // Invariant: no reader goes to sleep while requests are parked. They pass from one reader to the next with the turn, and the timer dismisses them
 // when the kernel's requests stand still.

@@ -60,7 +60,7 @@ type server struct {
 	mount    *FS
 	protocol *fuse.ProtocolServer
 	log      *slog.Logger
-	// Pools of *[largeBytes]byte. Those of streams lie in huge pages, which makes direct short-circuit reads 1.42 times as fast (docs/design.md).
+	// Pools of *[largeBytes]byte. Those of streams lie in huge pages, which makes direct short-circuit reads 1.42 times as fast (docs/performance.md).
 	large, streams sync.Pool
 	pages          huge.Source
 	backlog        backlog

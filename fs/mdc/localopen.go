@@ -17,7 +17,7 @@ import (
 	"github.com/strakefs/strake/internal/base/handover"
 )
 
-// This file has the opens for reading that the MDT does not know of (docs/design.md, "Local opens").
+// This file has the opens for reading that the MDT does not know of (docs/design-locks.md, "Local opens").
 //
 // Invariant: a local open is registered before its inode can lose the recorded name, or get other permissions. Other clients
 // have to recall locks for that. This client's own changes lie between BeginChange and EndChange.

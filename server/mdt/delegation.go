@@ -26,7 +26,7 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// This file keeps other clients from seeing an inode of which its holder may have deferred changes (docs/design.md, "Metadata write-back").
+// This file keeps other clients from seeing an inode of which its holder may have deferred changes (docs/design-locks.md, "Metadata write-back").
 //
 // A client holds every inode of its delegated sequences until it releases it. The FID alone tells the holder, so the MDT keeps
 // nothing for each inode, and also finds the holder of one that it has not heard of yet. Only exclusive.go keeps a table.

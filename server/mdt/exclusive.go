@@ -14,7 +14,7 @@ import (
 	"github.com/strakefs/strake/internal/rules/posix"
 )
 
-// This file lets a client hold a directory that it has not made, or has released: an exclusive lease (docs/design.md, "Directory leases").
+// This file lets a client hold a directory that it has not made, or has released: an exclusive lease (docs/design-locks.md, "Directory leases").
 // The holder defers only changes of its entries, so other clients keep their locks on its name and its permissions.
 //
 // Invariant: no lease is granted while a recall of that client is under way. The end of the recall would end a lease that it has not named.

@@ -10,7 +10,7 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
-// This file lets a new small file pass from its creator to a reader without a callback (docs/design.md, "Hand-over").
+// This file lets a new small file pass from its creator to a reader without a callback (docs/design-locks.md, "Hand-over").
 
 // byCreate is writer.activation of a file's creator, until that opens, truncates or resumes the file.
 const byCreate = 0

@@ -10,7 +10,7 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
-// This file takes the opens that a client has made under its locks, without a request (docs/design.md, "Local opens").
+// This file takes the opens that a client has made under its locks, without a request (docs/design-locks.md, "Local opens").
 
 // localOpens says whose opens the client may permit. A change of its nodemap recalls its locks, so that its next lookup tells it.
 func (g *guard) localOpens() wire.LocalOpens {

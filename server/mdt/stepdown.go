@@ -20,7 +20,7 @@ import (
 	"github.com/strakefs/strake/server/target"
 )
 
-// This file asks the writers of a file to step down, so that a reader may have its UPDATE lock (docs/design.md, "Idle writers").
+// This file asks the writers of a file to step down, so that a reader may have its UPDATE lock (docs/design-locks.md, "Idle writers").
 // A writer that has stepped down is still a writer for all else. Nothing is stored: after a restart every writer is active.
 //
 // Invariant: a writer that is not active here does not change the file's size. The client may take itself for idle while it is active here.

@@ -15,7 +15,7 @@ import (
 )
 
 // This file passes a client's notice of a truncate on to the file's other writers, and lets the truncates of one file take turns
-// (docs/design.md, "Truncates"). Nothing is stored or recovered: without a notice a truncate is as correct, but other clients' calls may stall.
+// (docs/design-kernel.md, "Truncates"). Nothing is stored or recovered: without a notice a truncate is as correct, but other clients' calls may stall.
 
 const (
 	// turnLease is how long a truncate keeps its turn after its last notice. Its client may have died.

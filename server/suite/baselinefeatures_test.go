@@ -231,7 +231,7 @@ func TestFeaturesOfTheBaselineOpenWhole(t *testing.T) {
 	goOn(t, filepath.Join(c.mnt, "tree"))
 }
 
-// TestMountOfTheBaselineIsUpgradedWhileItRuns follows "A rolling restart" in docs/upgrade.md from three hosts of 0.3.0.
+// TestMountOfTheBaselineIsUpgradedWhileItRuns follows "A rolling restart" in docs/maintenance.md from three hosts of 0.3.0.
 // Open files and locks outlast the upgrade of all servers and of their own client. The second mount stays at 0.3.0.
 func TestMountOfTheBaselineIsUpgradedWhileItRuns(t *testing.T) {
 	old, _ := baselineAt(t, snapshotBaseline)

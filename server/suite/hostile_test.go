@@ -28,7 +28,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
-// attack is one hostile case of docs/limits.md.
+// attack is one hostile case of docs/stress-tests.md.
 type attack struct {
 	name    string
 	set     string // parameters of the server
@@ -62,7 +62,7 @@ func attacks() []attack {
 	}
 }
 
-// What an attack may add to another node's request, as docs/limits.md states it. Only a soak run holds it to that.
+// What an attack may add to another node's request, as docs/stress-tests.md states it. Only a soak run holds it to that.
 const slowerMedian, slowerP99 = time.Millisecond, 20 * time.Millisecond
 
 // TestHostilePeers lets a node with a good certificate, or a stranger, attack a server over TLS while another node works.

@@ -29,10 +29,10 @@ func (g *replicaGroup) mustStrake(on *replicaHost, code int, text string, args .
 	return out
 }
 
-// restartByTheManual runs the commands of "A rolling restart" in docs/upgrade.md for one host, as they are printed. restart stands for systemctl.
+// restartByTheManual runs the commands of "A rolling restart" in docs/maintenance.md for one host, as they are printed. restart stands for systemctl.
 func (g *replicaGroup) restartByTheManual(h *replicaHost, restart func()) {
 	g.t.Helper()
-	page, err := os.ReadFile(filepath.Join(moduleRoot(), "docs/upgrade.md"))
+	page, err := os.ReadFile(filepath.Join(moduleRoot(), "docs/maintenance.md"))
 	must(g.t, err)
 	commands := regexp.MustCompile(`(?m)^ {7}(strake|systemctl) (.*)$`).FindAllStringSubmatch(string(page), -1)
 	if len(commands) != 3 {

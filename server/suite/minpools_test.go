@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// minimalPools has the smallest value of every parameter that bounds a resource of docs/design.md, "The order of resources".
+// minimalPools has the smallest value of every parameter that bounds a resource of docs/design-requests.md, "The order of resources".
 // Read-ahead keeps 1 MiB, because with 0 it would compete for nothing.
 var minimalPools = []string{
 	"mdc.*.max_rpcs_in_flight=1", "mdc.*.max_mod_rpcs_in_flight=1", "mdc.*.max_replay_mb=1",

@@ -158,7 +158,7 @@ func (c *cluster) paramNumber(t *testing.T, node, name string) (n uint64) {
 	return n
 }
 
-// TestOSTFromASnapshot follows "An OST from a snapshot" in docs/operations.md.
+// TestOSTFromASnapshot follows "An OST from a snapshot" in docs/rollback.md.
 func TestOSTFromASnapshot(t *testing.T) {
 	for _, state := range []string{"stopped", "running"} {
 		t.Run(state, func(t *testing.T) {
@@ -309,7 +309,7 @@ func TestCloneOfAnOST(t *testing.T) {
 	files.verify("f")
 }
 
-// TestMDTFromASnapshot follows "An MDT from a snapshot" in docs/operations.md.
+// TestMDTFromASnapshot follows "An MDT from a snapshot" in docs/rollback.md.
 func TestMDTFromASnapshot(t *testing.T) {
 	c := newCluster(t, layoutProcesses, clusterOptions{})
 	m := &mounts{cluster: c, at: c.dirs()}

@@ -39,7 +39,7 @@ func TestRollingRestart(t *testing.T) {
 	}
 	orders := [][]string{
 		{"client", "oss0", "mds", "oss1", "client1"}, // every kind of connection has the newer build at either end once
-		{"mds", "oss0", "oss1", "client", "client1"}, // as docs/upgrade.md advises
+		{"mds", "oss0", "oss1", "client", "client1"}, // as docs/maintenance.md advises
 	}
 	for _, order := range orders[:size(1, 2)] {
 		t.Run(strings.Join(order, ","), func(t *testing.T) {

@@ -21,7 +21,7 @@ func newTwoDomainCluster(t *testing.T) *cluster {
 	return newCluster(t, layoutProcesses, clusterOptions{extra: map[string]string{"oss0": "--failure-domain a", "oss1": "--failure-domain b"}})
 }
 
-// The steps of "Restore" in docs/operations.md, after files were migrated, and drained to an OST that is newer than
+// The steps of "Restore" in docs/backup.md, after files were migrated, and drained to an OST that is newer than
 // the backup from one that was then removed.
 func TestRestoreAfterMoves(t *testing.T) {
 	t.Parallel()

@@ -168,7 +168,7 @@ func TestEmptiedDirectoryTakesItsTargetOffline(t *testing.T) {
 	c.write("mirrored")
 }
 
-// These are the steps of "Replace a disk" in docs/operations.md.
+// These are the steps of "Replace a disk" in docs/disks.md.
 func TestDiskIsSwappedWithoutARestart(t *testing.T) {
 	c := newSickDiskCluster(t)
 	c.create("mirrored", 0, 2)

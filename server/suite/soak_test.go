@@ -93,7 +93,7 @@ func (s *shifts) empty() {
 // footprint is what a process takes.
 type footprint struct{ HeapKiB, ResidentKiB, Descriptors, Goroutines, DatabaseKiB int64 }
 
-// exceeds reports whether f is above the footprint of the beginning by more than the margins that docs/limits.md states.
+// exceeds reports whether f is above the footprint of the beginning by more than the margins that docs/stress-tests.md states.
 func (f footprint) exceeds(first footprint) bool {
 	return f.HeapKiB > first.HeapKiB+8<<10 || f.ResidentKiB > first.ResidentKiB+24<<10 || f.Descriptors > first.Descriptors+8 ||
 		f.Goroutines > first.Goroutines+16 || f.DatabaseKiB > first.DatabaseKiB+2<<10

@@ -293,7 +293,7 @@ func TestNfsExport(t *testing.T) {
 }
 
 // TestOverlayOnTop (case 54): as the lower folder it works; as the upper one it works or fails with EINVAL, because the
-// kernel refuses upper folders whose dentries are revalidated (docs/design.md).
+// kernel refuses upper folders whose dentries are revalidated (docs/design-kernel.md).
 func TestOverlayOnTop(t *testing.T) {
 	small(t, func(t *testing.T, c *cluster) {
 		needMount(t)

@@ -102,7 +102,7 @@ func (g threeHosts) awaitCopies() {
 	awaitHealed(g.t, g.mnt, func() redundancy.Status { return g.rebuildStatus(g.t, g.leader().node) }, false)
 }
 
-// TestGroupOfTheBaselineIsUpgradedUnderLoad follows "A rolling restart" in docs/upgrade.md. Both versions lead the mixed
+// TestGroupOfTheBaselineIsUpgradedUnderLoad follows "A rolling restart" in docs/maintenance.md. Both versions lead the mixed
 // group, and copy tables from each other.
 func TestGroupOfTheBaselineIsUpgradedUnderLoad(t *testing.T) {
 	old, _ := baselineAt(t, groupBaseline)
@@ -188,7 +188,7 @@ func TestGroupOfTheBaselineOpensWhole(t *testing.T) {
 	}
 }
 
-// TestThreeHostsGetNewAddresses follows "Give all hosts new addresses" in docs/operations.md.
+// TestThreeHostsGetNewAddresses follows "Give all hosts new addresses" in docs/network.md.
 func TestThreeHostsGetNewAddresses(t *testing.T) {
 	g := newThreeHosts(t, clusterOptions{}, "")
 	more := g.startWork()
@@ -213,7 +213,7 @@ func TestThreeHostsGetNewAddresses(t *testing.T) {
 	g.awaitHealth("")
 }
 
-// TestThreeHostsAreRestored follows "Restore" in docs/operations.md.
+// TestThreeHostsAreRestored follows "Restore" in docs/backup.md.
 func TestThreeHostsAreRestored(t *testing.T) {
 	g := newThreeHosts(t, clusterOptions{}, "")
 	tree, first, backup := g.plantTree(t), g.hosts[0], g.base+"/backup"
@@ -237,7 +237,7 @@ func TestThreeHostsAreRestored(t *testing.T) {
 	g.startWork()("without the first host")
 }
 
-// TestReplicaDiskFailsAlone follows "Replace a replica's disk or host" in docs/operations.md.
+// TestReplicaDiskFailsAlone follows "Replace a replica's disk or host" in docs/replicas.md.
 func TestReplicaDiskFailsAlone(t *testing.T) {
 	needCluster(t)
 	disk := newLoopDisk(t, t.TempDir()+"/disk", 600<<20)

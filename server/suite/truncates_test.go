@@ -93,7 +93,7 @@ func preemptedReadersOfARewrittenFile(t *testing.T, _ *mounts, a, b string) {
 }
 
 // TestReadsAndStoresBesideTruncates: a truncate holds back a mapped page that a recall waits for, while a short READ waits for that truncate.
-// The stores may be refused (docs/design.md, "Stores during a truncate"), but every call ends.
+// The stores may be refused (docs/design-kernel.md, "Stores during a truncate"), but every call ends.
 func TestReadsAndStoresBesideTruncates(t *testing.T) {
 	if !soak() {
 		t.Skip("the three calls take many seconds to meet: make soak")

@@ -42,7 +42,7 @@ func withClockAhead(t *testing.T, bin string, ahead time.Duration) string {
 	return patched
 }
 
-// TestLeaderWithAWrongClockExpiresNothing follows "A wrong clock" in docs/operations.md.
+// TestLeaderWithAWrongClockExpiresNothing follows "A wrong clock" in docs/replicas.md.
 func TestLeaderWithAWrongClockExpiresNothing(t *testing.T) {
 	g := newThreeHosts(t, clusterOptions{}, "")
 	h, backups := g.hosts[1], t.TempDir()

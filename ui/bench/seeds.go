@@ -16,7 +16,7 @@ import (
 	"github.com/strakefs/strake/ui/terminal"
 )
 
-// seed is one of the findings that the design rests on (docs/bench.md), and the experiment that repeats it.
+// seed is one of the findings that the design rests on (docs/experiments.md), and the experiment that repeats it.
 type seed struct {
 	ticket, title string
 	parts         int // of the time

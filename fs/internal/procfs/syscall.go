@@ -105,7 +105,7 @@ func (c SystemCall) Chowns() bool {
 
 // OnlyChecks reports whether a thread waits for a directory's attributes to check permission and no more: calls that open, make, move or
 // remove a name return none. The kernel asks twice for each. Knowing this gives 1.33 times the creates of two clients in one directory
-// (docs/design.md, "Scheduling"). For other calls, such as stat(2), only the thread's stack in the kernel tells.
+// (docs/design-client.md, "Scheduling"). For other calls, such as stat(2), only the thread's stack in the kernel tells.
 func (p *FS) OnlyChecks(thread uint32) bool {
 	call, known := p.callOfSender(thread)
 	return call.namesOnly() || known && !call.Running && p.waitsInPermissionCheck(thread)

@@ -1,6 +1,6 @@
 // Package writeback is the metadata write-back cache of a mount without the option nowriteback. It stands between packages
 // fusefs and client: it answers calls about the inodes that it holds from memory, and sends their changes to the MDT in batches.
-// docs/design.md has the reasons.
+// docs/design-locks.md has the reasons.
 //
 // Words:
 //

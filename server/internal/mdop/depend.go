@@ -17,7 +17,7 @@ import (
 // directories, both entries, both inodes, and the content of the one that goes).
 const DependenciesMax = 7
 
-// Dependencies is what one operation rests on, for version-based recovery and for commit on share (docs/design.md).
+// Dependencies is what one operation rests on, for version-based recovery and for commit on share (docs/design-store.md).
 // After an operation has locked, read and checked, and before it changes anything, it declares these stamps, in this
 // order:
 //

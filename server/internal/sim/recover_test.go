@@ -21,7 +21,7 @@ import (
 	"github.com/strakefs/strake/server/internal/sim/model"
 )
 
-// This file is the administrator after a fault: it follows docs/operations.md and the remedies of health.
+// This file is the administrator after a fault: it follows the manual and the remedies of health.
 
 // reportTime is how long it takes health to notice a change.
 const reportTime = 3 * time.Second
