@@ -532,7 +532,7 @@ func releasedFiles(t *testing.T) map[string]bool {
 // checkPlainCode refuses long lines, and an if that begins with a statement whose result its condition does not use.
 func (f *sourceFile) checkPlainCode(t *testing.T, file *ast.File) {
 	for i, line := range strings.Split(string(f.text), "\n") {
-		if n := utf8.RuneCountInString(strings.ReplaceAll(line, "\t", " ")); n > maxColumns {
+		if n := utf8.RuneCountInString(strings.ReplaceAll(line, "\t", "    ")); n > maxColumns {
 			t.Errorf("%s:%d: %d columns, at most %d", f.name, i+1, n, maxColumns)
 		}
 	}

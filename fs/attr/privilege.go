@@ -100,5 +100,5 @@ func (c *Cred) Uncheck() {
 
 // MayBeInGroup reports whether the caller is in a group, or may be taken to be because its groups are unknown and the kernel has permitted the request.
 func (c *Cred) MayBeInGroup(gid uint32) bool {
-	return c.InGroup(gid) || c.Possible != nil && c.Possible.HasGroup(gid)
+	return c.InGroup(gid) || (c.Possible != nil && c.Possible.HasGroup(gid))
 }

@@ -12,7 +12,10 @@ const aheadSweeps = 10
 
 // Cached reports whether a file's lock is held, and whether its bytes are here too.
 func (s *Set) Cached(f fid.FID) (lock, bytes bool) {
-	s.with(f, func(o *Object) { lock, bytes = o.known, o.known && (o.loaded || o.data.Size == 0) })
+	s.with(f, func(o *Object) {
+		lock = o.known
+		bytes = o.known && (o.loaded || o.data.Size == 0)
+	})
 	return lock, bytes
 }
 

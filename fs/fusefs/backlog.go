@@ -135,7 +135,7 @@ func (q *backlog) setNonblockingLocked(fd int, on bool) error {
 
 // noteFlowLocked counts a request for its thread and its user, and returns its flow. The kernel's own requests and the mount's have the zero one.
 func (s *server) noteFlowLocked(h *fuse.InHeader) fair.Flow {
-	if h.Pid == 0 || s.mount == nil || s.cache != nil && s.cache.IsInternal(h) {
+	if h.Pid == 0 || s.mount == nil || (s.cache != nil && s.cache.IsInternal(h)) {
 		return fair.Flow{}
 	}
 	q := &s.backlog

@@ -99,9 +99,11 @@ func (c *callers) Identify(thread uint32, cred attr.Cred) attr.Cred {
 	}
 	e := c.groups.of(c.proc, groupKey{thread, cred.UID, cred.GID, caps, withoutIDs})
 	if e.kernel {
-		cred.UID, cred.GID = nobody, nobody
+		cred.UID = nobody
+		cred.GID = nobody
 	}
-	cred.Groups, cred.Claims = e.groups, cred.Claims|attr.ClaimCaps
+	cred.Groups = e.groups
+	cred.Claims = cred.Claims | attr.ClaimCaps
 	if e.privileged {
 		cred.Caps = caps
 	}
@@ -124,7 +126,7 @@ func (c *callers) exempt(in *fuse.WriteIn) bool {
 	}
 	// The kernel counts CAP_FSETID only in the initial user namespace.
 	withoutIDs := in.Uid == noID
-	return fsetid && !withoutIDs || c.groups.of(c.proc, groupKey{in.Pid, noID, noID, caps, withoutIDs}).privileged
+	return (fsetid && !withoutIDs) || c.groups.of(c.proc, groupKey{in.Pid, noID, noID, caps, withoutIDs}).privileged
 }
 
 // own returns the header of a request with the thread's own ids. On a mount that allows id-mapped mounts a create has mapped ones, and other requests none.

@@ -91,7 +91,8 @@ func xattrCaller(who *mdc.Caller, name string, sets bool) {
 		return
 	}
 	if who.Identify != nil {
-		who.Cred, who.Identify = who.Identify.Identify(who.PID, who.Cred), nil
+		who.Cred = who.Identify.Identify(who.PID, who.Cred)
+		who.Identify = nil
 	}
 	if !who.Claims.Has(attr.ClaimACL) {
 		who.Uncheck()

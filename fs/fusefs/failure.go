@@ -22,6 +22,7 @@ func (l *lastFailure) isNews(node uint64, now time.Time) bool {
 	if node == l.node && now.Sub(l.at) < failureQuiet {
 		return false
 	}
-	l.node, l.at = node, now
+	l.node = node
+	l.at = now
 	return true
 }

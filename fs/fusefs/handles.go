@@ -34,7 +34,9 @@ func (n *handleNumbers) add(caller *fuse.InHeader, record ledger.Handle) (fh uin
 	slot := n.ledger.Take()
 	record.Number = n.count<<ledger.HandleBits | uint64(slot)
 	record.Request = caller.Unique
-	record.UID, record.GID, record.Thread = caller.Uid, caller.Gid, caller.Pid
+	record.UID = caller.Uid
+	record.GID = caller.Gid
+	record.Thread = caller.Pid
 	if r := n.ledger.At(slot); r != nil {
 		*r = record
 	}

@@ -80,7 +80,8 @@ func (n *Successor) Recover(ctx context.Context) error {
 	cache := coherence.New(coherence.Options{Nodes: coherence.Nodes{Root: n.kept.Root}, Conn: n.conn, Proc: proc, Log: n.log, Ledger: n.ledger})
 	cache.Init(n.init())
 	r := recovery{fd: n.kept.Connection, cache: cache, purge: coherence.NewPurge(cache), dead: n.ledger.Signer()}
-	r.opens, r.handles = map[uint64]ledger.Slot{}, &n.ledger.Handles
+	r.opens = map[uint64]ledger.Slot{}
+	r.handles = &n.ledger.Handles
 	n.ledger.Sign()
 	if err := errors.Join(unix.SetNonblock(r.fd, true), n.conn.Resend()); err != nil {
 		return fmt.Errorf("ask the kernel for the unanswered requests: %w", err)

@@ -36,7 +36,8 @@ func Inherit(kept takeover.Kept, log *slog.Logger) (*Successor, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn.Dir, conn.Device = kept.Place, kept.Device
+	conn.Dir = kept.Place
+	conn.Device = kept.Device
 	l, err := ledger.Open(kept.Ledger)
 	if err != nil {
 		conn.Close()
@@ -52,7 +53,8 @@ func (n *Successor) init() *fuse.InitIn { return (*fuse.InitIn)(unsafe.Pointer(&
 
 // newMount comes before the mount is served.
 func (n *Successor) newMount(o *MountOptions) *Mount {
-	o.Root, o.ledger = n.kept.Root, n.ledger
+	o.Root = n.kept.Root
+	o.ledger = n.ledger
 	n.ledger.Sign()
 	return &Mount{dir: o.Dir, served: make(chan struct{}), kernel: n.conn, kept: &n.kept, fs: newFS(o.Options, n.conn)}
 }

@@ -167,7 +167,8 @@ func (c *Component) shardAt(index StripeIndex) (largest Shard) {
 	}
 	set := c.SetOf(index)
 	for _, s := range c.Seal.Shards[set.first:][:set.Data] {
-		largest.Length, largest.Blocks = max(largest.Length, s.Length), max(largest.Blocks, s.Blocks)
+		largest.Length = max(largest.Length, s.Length)
+		largest.Blocks = max(largest.Blocks, s.Blocks)
 	}
 	return largest
 }
@@ -232,7 +233,9 @@ func (c *Component) Unseal() { c.Seal = nil }
 
 // Release takes a component's objects from it, so that it reads as zeros.
 func (c *Component) Release() {
-	c.Stripes, c.Copies, c.Seal = nil, nil, nil
+	c.Stripes = nil
+	c.Copies = nil
+	c.Seal = nil
 	c.Flags &^= FlagInit
 	c.StripeOffset = OffsetAny
 }
@@ -295,7 +298,7 @@ func (c *Component) checkCode() error {
 	for i, o := range c.Seal.Objects {
 		known := int(o.Index) < len(c.Stripes)+c.SetCount()*int(c.Code.Parity)
 		inOrder := i == 0 || compareCopies(c.Seal.Objects[i-1], o) < 0
-		if !known || !inOrder || o.State != Syncing && (o.State != InSync || !c.IsParity(o.Index) || !c.Seal.Coded) {
+		if !known || !inOrder || (o.State != Syncing && (o.State != InSync || !c.IsParity(o.Index) || !c.Seal.Coded)) {
 			return bad(fmt.Sprintf("has an object on OST %d that is out of order, or of no valid index or state", o.OST))
 		}
 	}

@@ -21,7 +21,8 @@ func DefaultCoded(code Code) Layout {
 	l.Components[1].Mirrors = NewMirrors(int(code.Parity) + 1)
 	l.Components[2].SetCode(code)
 	reserve := &l.Components[3]
-	reserve.Flags, reserve.StripeSize = FlagExtension, codedStep
+	reserve.Flags = FlagExtension
+	reserve.StripeSize = codedStep
 	reserve.SetCode(code)
 	return l
 }
@@ -47,7 +48,8 @@ func (l *Layout) followCoded(i int) {
 	reserve := &l.Components[i]
 	next := l.Components[i-1]
 	next.Release()
-	next.ID, next.Flags = l.Gen, next.Flags&FlagsOfUsers
+	next.ID = l.Gen
+	next.Flags = next.Flags & FlagsOfUsers
 	next.Wanted, next.Mirrors, next.Extent = nil, slices.Clone(next.Mirrors), reserve.Extent
 	next.StripeCount = max(next.StripeCount, uint32(next.Code.Data)) // OSTs may have been down when the one before got its objects.
 

@@ -153,7 +153,7 @@ func (l *Layout) Fail(object Stripe, gen uint32) bool {
 	if o != nil && c.Seal != nil && !slices.Contains(c.Copies, *o) { // No client writes the objects of a seal.
 		return false
 	}
-	if o == nil || o.State == Failed || o.State == Stale || o.State == InSync && (!l.Unsettled || !c.Covers(o.Index, object, gen)) {
+	if o == nil || o.State == Failed || o.State == Stale || (o.State == InSync && (!l.Unsettled || !c.Covers(o.Index, object, gen))) {
 		return false
 	}
 	o.State = Failed
@@ -207,7 +207,8 @@ func (l *Layout) Simplify() {
 			} else if pool != "" {
 				c.Pool = pool
 			}
-			c.Mirrors, c.Copies = c.Mirrors[:0], c.Copies[:0]
+			c.Mirrors = c.Mirrors[:0]
+			c.Copies = c.Copies[:0]
 		}
 	}
 	l.Unsettled = l.Unsettled && l.HasCopies()
@@ -257,12 +258,14 @@ func (c *Component) checkMirrors() error {
 		return status.Errorf(status.Invalid, "layout: %d mirrors, at most %d", len(c.Mirrors), MaxMirrors)
 	}
 	for i, m := range c.Mirrors {
-		if m.ID == 0 || i > 0 && m.ID <= c.Mirrors[i-1].ID || m.Flags&^FlagsOfUsers != 0 || len(m.Pool) > MaxPoolName {
+		outOfOrder := i > 0 && m.ID <= c.Mirrors[i-1].ID
+		if m.ID == 0 || outOfOrder || m.Flags&^FlagsOfUsers != 0 || len(m.Pool) > MaxPoolName {
 			return status.Errorf(status.Invalid, "layout: mirror %d has the id %d, flags %#x and pool %q", i, m.ID, uint32(m.Flags), m.Pool)
 		}
 	}
 	for i, o := range c.Copies {
-		if int(o.Index) >= len(c.Stripes) || o.State > Syncing || c.MirrorByID(o.Mirror) == nil || i > 0 && compareCopies(c.Copies[i-1], o) >= 0 {
+		outOfOrder := i > 0 && compareCopies(c.Copies[i-1], o) >= 0
+		if int(o.Index) >= len(c.Stripes) || o.State > Syncing || c.MirrorByID(o.Mirror) == nil || outOfOrder {
 			return status.Errorf(status.Invalid, "layout: the copy of stripe %d on OST %d is out of order, or has no stripe, state or mirror", o.Index, o.OST)
 		}
 	}

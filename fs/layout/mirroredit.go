@@ -1,7 +1,6 @@
 package layout
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/strakefs/strake/fs/status"
@@ -18,7 +17,8 @@ func (l *Layout) InheritMirrors(defaults []Mirror) {
 		if len(c.Mirrors) == 0 {
 			c.Mirrors = append(c.Mirrors, defaults...)
 			for k := range c.Mirrors {
-				if c.Pool != "" || k == 0 && (len(c.Wanted) > 0 || c.StripeOffset >= 0) {
+				namesOSTs := k == 0 && (len(c.Wanted) > 0 || c.StripeOffset >= 0)
+				if c.Pool != "" || namesOSTs {
 					c.Mirrors[k].Pool = ""
 				}
 			}
@@ -56,7 +56,10 @@ func (l *Layout) SetMirrors(wish *Layout) error {
 		}
 	}
 	l.Simplify()
-	return cmp.Or(l.CheckWidth(), l.Check())
+	if err := l.CheckWidth(); err != nil {
+		return err
+	}
+	return l.Check()
 }
 
 // maxListed bounds the copies of one file, so that its layout fits into a reply. That is enough for one component of any width.

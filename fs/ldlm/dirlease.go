@@ -104,7 +104,7 @@ func (ns *Namespace) AddMember(lease *DirLease, f fid.FID) bool {
 	defer sh.mu.Unlock()
 	wanted := lease.asLock()
 	s, res := step{sh: sh, ns: ns}, sh.table.find(InodeRes(f), hash)
-	if wanted.bits == 0 || res != nil && !s.grantable(res, &wanted, 0) {
+	if wanted.bits == 0 || (res != nil && !s.grantable(res, &wanted, 0)) {
 		return false
 	}
 	sh.linkLocked(lease.newMemberLocked(f.Ino()))
@@ -150,7 +150,9 @@ func (sh *shard) unlinkLocked(m *member) {
 	if m.next != nil {
 		m.next.prev = m.prev
 	}
-	m.lease, m.prev, m.next = nil, nil, nil
+	m.lease = nil
+	m.prev = nil
+	m.next = nil
 	sh.ns.leased.members.Add(-1)
 }
 

@@ -27,5 +27,6 @@ func (c *Cache) InheritFlocks(held []takeover.Flock, instance uint64) {
 	}
 	c.life.Lock()
 	defer c.life.Unlock()
-	c.connected, c.instance = true, instance
+	c.connected = true
+	c.instance = instance
 }

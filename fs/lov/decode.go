@@ -100,7 +100,8 @@ func readShard(ctx context.Context, m *member, b []byte, off uint64) error {
 		if n == 0 {
 			return errShortShard
 		}
-		b, off = b[n:], off+uint64(n)
+		b = b[n:]
+		off = off + uint64(n)
 	}
 	return nil
 }
@@ -138,7 +139,8 @@ func (d *decoding) release() {
 	for _, r := range d.read {
 		d.set.v.f.set.shardBuffers.Put(r.buffer)
 	}
-	d.read, d.have = nil, 0
+	d.read = nil
+	d.have = 0
 }
 
 func (d *decoding) keep(r shardRead) {

@@ -1,7 +1,6 @@
 package lov
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -86,7 +85,7 @@ func (m *member) fail(lost error) *failure {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if m.failing == nil {
-		if m.Excused() || lost == nil && time.Since(m.refused) < refusalLasts {
+		if m.Excused() || (lost == nil && time.Since(m.refused) < refusalLasts) {
 			return nil
 		}
 		m.failing = &failure{decided: make(chan struct{})}
@@ -123,7 +122,8 @@ func (m *member) giveUp() {
 	}
 	o.mu.Lock()
 	r := m.failing
-	m.failing, m.refused = nil, time.Now()
+	m.failing = nil
+	m.refused = time.Now()
 	m.lost.Store(false)
 	o.mu.Unlock()
 	if !excused && r.lost != nil {
@@ -182,7 +182,10 @@ func (f *File) awaitRecall(ctx context.Context, held extent.Extent) error {
 
 // AwaitFailover waits for both steps of the copies that are being given up, or until ctx ends.
 func (f *File) AwaitFailover(ctx context.Context) error {
-	return cmp.Or(f.awaitDecisions(ctx), f.awaitRecall(ctx, extent.Extent{}))
+	if err := f.awaitDecisions(ctx); err != nil {
+		return err
+	}
+	return f.awaitRecall(ctx, extent.Extent{})
 }
 
 // fenceWait bounds the wait for a layout that an OST's fence admits. After a restore the MDT's generation is behind the fence, and the MDT raises it

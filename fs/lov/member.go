@@ -136,7 +136,7 @@ func (m *member) owedSince() uint32 {
 // coveredBy reports whether another copy in l has all that the member's OST has not acknowledged.
 func (m *member) coveredBy(l *layout.Layout) bool {
 	c, gen := l.ByID(m.c.ID), m.owedSince()
-	return gen == owesNothing || c != nil && c.Covers(m.s, m.at, gen)
+	return gen == owesNothing || (c != nil && c.Covers(m.s, m.at, gen))
 }
 
 // errUncovered is the delayed error for data that only a copy could have had which is not the file's any more.

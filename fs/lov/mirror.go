@@ -104,7 +104,8 @@ func (m *mirror) lock(ctx context.Context, a osc.Ask, sp *span) (err error) {
 		p.lead, _ = m.choose(sp.avoid, sp.e.Start)
 	} else {
 		err = m.onAny(ctx, sp.avoid, sp.e.Start, func(ctx context.Context, i int) error {
-			p.lead, p.locked = i, 1<<i
+			p.lead = i
+			p.locked = 1 << i
 			return m.members[i].Lock(ctx, a, &p.pins[i])
 		})
 	}

@@ -43,7 +43,8 @@ func (m *mirror) leaveAt() osc.Health {
 func (m *mirror) choose(avoid copySet, off uint64) (best int, ok bool) {
 	candidates, first, preferred := m.candidates(avoid), uint64(m.primary), copySet(0)
 	if !m.v.layout.Unsettled {
-		first, preferred = first+uint64(m.v.f.set.spread)+off/spreadBytes, m.preferred
+		first = first + uint64(m.v.f.set.spread) + off/spreadBytes
+		preferred = m.preferred
 	}
 	best, lowest := m.primary, 0
 	for k := range uint64(len(m.members)) {
@@ -59,7 +60,9 @@ func (m *mirror) choose(avoid copySet, off uint64) (best int, ok bool) {
 			cost++
 		}
 		if !ok || cost < lowest {
-			best, lowest, ok = i, cost, true
+			best = i
+			lowest = cost
+			ok = true
 		}
 	}
 	return best, ok
@@ -116,7 +119,8 @@ func (m *mirror) onAny(ctx context.Context, avoid copySet, off uint64, fn func(c
 		if !isFaultOfCopy(ctx, err) {
 			return err
 		}
-		avoid, failed = avoid|1<<i, err
+		avoid = avoid | 1<<i
+		failed = err
 		m.v.f.readFailed()
 	}
 }

@@ -63,7 +63,8 @@ func (m *mirror) onAll(fn func(i int, o *member) error) (out outcomes) {
 func (m *mirror) reconcile(ctx context.Context, out *outcomes) (err error) {
 	succeeded := false
 	for i := range m.written {
-		succeeded = succeeded || out[i] == nil && m.readable.has(i)
+		isReadable := out[i] == nil && m.readable.has(i)
+		succeeded = succeeded || isReadable
 	}
 	for i, o := range m.written {
 		if out[i] != nil && !(succeeded && ctx.Err() == nil && o.failNow(ctx)) {
@@ -111,7 +112,7 @@ func (m *mirror) write(ctx context.Context, sp *span, w writing, c layout.Chunk,
 	}
 	defer m.endChange()
 	q := copyWrite{m: m, pins: sp.pin.copies, b: fitting, off: c.ObjectOffset, source: w.source(), through: w.through}
-	if first := m.members[m.primary]; w.through && (w.exempt || first.found.Load() && !first.Limited()) {
+	if first := m.members[m.primary]; w.through && (w.exempt || (first.found.Load() && !first.Limited())) {
 		n, err = q.atOnce(ctx)
 	} else {
 		n, err = q.inTurn(ctx)
@@ -180,7 +181,8 @@ func (q copyWrite) inTurn(ctx context.Context) (int, error) {
 			n, err := whole.to(ctx, i)
 			if n > len(q.b) && (err == nil || isRefusal(err)) {
 				q.m.failBefore(i, &out, refusal)
-				q.b, refusal = whole.b[:n], err
+				q.b = whole.b[:n]
+				refusal = err
 			} else if n < len(q.b) || !isRefusal(err) {
 				out[i] = err
 			}

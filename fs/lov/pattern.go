@@ -171,7 +171,8 @@ func (r *Reader) streamOfLocked(read extent.Extent, paged bool) *stream {
 	s, place := newStream(read), streamsMax-1
 	for i := range r.history.streams {
 		if r.history.streams[i].continues(read, paged) {
-			s, place = r.history.streams[i], i
+			s = r.history.streams[i]
+			place = i
 			s.add(read, time.Now())
 			break
 		}

@@ -20,7 +20,8 @@ func (m *MDC) GetattrAfterStepDown(ctx context.Context, f fid.FID, out *Entry) e
 	q := wirepb.GetattrRequestFromVTPool()
 	defer q.ReturnToVTPool()
 	q.Caller = caller(new(Caller))
-	q.Seq, q.Oid = uint64(f.Seq), f.OID
+	q.Seq = uint64(f.Seq)
+	q.Oid = f.OID
 	q.Want = m.want(out.Want)
 	q.AskWriters = true
 	return m.entry(ctx, wire.OpGetattr, q, out)
@@ -40,7 +41,8 @@ func (m *MDC) Writers(ctx context.Context, c *Caller, f fid.FID) (FileWriters, e
 	q := wirepb.GetattrRequestFromVTPool()
 	defer q.ReturnToVTPool()
 	q.Caller = caller(c)
-	q.Seq, q.Oid = uint64(f.Seq), f.OID
+	q.Seq = uint64(f.Seq)
+	q.Oid = f.OID
 	q.AskWriters = true
 	q.ListWriters = true
 	var reply wirepb.EntryReply

@@ -73,7 +73,8 @@ func (p *probe) step(s signs) Health {
 	}
 	p.disconnected, p.silent = count(p.disconnected, !s.connected), count(p.silent, s.pinging)
 	p.stalled = count(p.stalled, s.diskBusy && !s.diskDone && s.connected && p.silent < awayAfter)
-	p.slowLeft, p.hungLeft = max(p.slowLeft-probeEvery, 0), max(p.hungLeft-probeEvery, 0)
+	p.slowLeft = max(p.slowLeft-probeEvery, 0)
+	p.hungLeft = max(p.hungLeft-probeEvery, 0)
 	if s.longestRead >= slowAfter {
 		p.slowLeft = verdictLasts
 	}

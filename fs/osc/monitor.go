@@ -97,7 +97,7 @@ func (c *OSC) watch() {
 			})
 		}
 		absent := !s.connected || s.away || p.silent >= slowAfter
-		if !c.review(h, h == Down && c.reportUnreachable() || absent && c.idle()) {
+		if !c.review(h, (h == Down && c.reportUnreachable()) || (absent && c.idle())) {
 			return
 		}
 	}

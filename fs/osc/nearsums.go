@@ -76,7 +76,8 @@ func (s *nearSums) prefetch(c *near.Client, id fid.ObjectID, index, lock uint64)
 	s.mu.RLock()
 	p := s.objects[id][index]
 	s.mu.RUnlock()
-	if p != nil && p.lock == lock || s.prefetching.Swap(true) {
+	isCurrent := p != nil && p.lock == lock
+	if isCurrent || s.prefetching.Swap(true) {
 		return
 	}
 	go func() {
@@ -198,7 +199,9 @@ func (r nearRead) verified(b []byte, off uint64) (total int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		b, off, total = b[n:], off+uint64(n), total+had
+		b = b[n:]
+		off = off + uint64(n)
+		total = total + had
 	}
 	return total, nil
 }

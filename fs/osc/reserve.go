@@ -44,7 +44,7 @@ func (o *Object) reserve(m *wirepb.ReserveRequest, lock ldlm.Handle) (*wirepb.Re
 	reply := new(wirepb.ReserveReply)
 	for refused := uint64(0); ; refused = m.Lock { // The lock has another handle after the OST's recovery.
 		var ok bool
-		if m.Lock, ok = o.osc.remote(lock); !ok || refused != 0 && m.Lock == refused {
+		if m.Lock, ok = o.osc.remote(lock); !ok || (refused != 0 && m.Lock == refused) {
 			return reply, o.fail("reserve", m.Start, errLost)
 		}
 		r := rpc.Request{Op: wire.OpReserve, Body: m, Reply: reply, UnderLock: m.Lock != 0}

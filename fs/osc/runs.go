@@ -370,7 +370,8 @@ func (c *Cache) evictKeptRun() bool {
 			continue
 		}
 		if since := s.runs.oldestKept.Load(); since != 0 && (victim == nil || since < oldest) {
-			victim, oldest = s.runs, since
+			victim = s.runs
+			oldest = since
 		}
 	}
 	c.mu.Unlock()

@@ -131,7 +131,8 @@ func (s *aheads) useScattered(id fid.ObjectID, off uint64) (best *run, place ext
 	defer s.mu.Unlock()
 	for _, r := range s.scattered[id] {
 		if found := r.placeOf(off); found.Len() > place.Len() {
-			best, place = r, found
+			best = r
+			place = found
 		}
 	}
 	if best != nil {

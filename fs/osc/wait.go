@@ -69,11 +69,17 @@ func (c *OSC) await(ctx context.Context, o *Object, p Purpose, others *Alternati
 	defer m.mu.Unlock()
 	var w *Wait
 	if n := len(m.free); n > 0 {
-		w, m.free = m.free[n-1], m.free[:n-1]
+		w = m.free[n-1]
+		m.free = m.free[:n-1]
 	} else {
 		w = &Wait{c: c, done: make(chan struct{})}
 	}
-	w.parent, w.obj, w.purpose, w.others, w.place, w.age = ctx, o, p, Alternatives{}, len(m.waits), 0
+	w.parent = ctx
+	w.obj = o
+	w.purpose = p
+	w.others = Alternatives{}
+	w.place = len(m.waits)
+	w.age = 0
 	if others != nil {
 		w.others = *others
 	}
@@ -109,7 +115,9 @@ func (w *Wait) reviewLocked(h Health) {
 	if err := w.parent.Err(); err != nil && (w.purpose&Insistent == 0 || h == Down) {
 		w.cancelLocked(err)
 	}
-	if w.purpose&ToWrite != 0 && w.obj.Excused() || w.purpose&toSend != 0 && w.obj.abandoned.Load() {
+	isExcused := w.purpose&ToWrite != 0 && w.obj.Excused()
+	isAbandoned := w.purpose&toSend != 0 && w.obj.abandoned.Load()
+	if isExcused || isAbandoned {
 		w.cancelLocked(errNotNeeded)
 	}
 	if w.purpose&Yielding != 0 && w.obj.holder.(CopyHolder).Outdated() {

@@ -62,7 +62,8 @@ func (cn *Conn) endWait(kind waitKind) {
 func (w *connWaits) endPeriod() (seen [waitKinds]bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	seen, w.armed = w.seen, false
+	seen = w.seen
+	w.armed = false
 	for kind, n := range w.count {
 		w.seen[kind] = n > 0
 		w.armed = w.armed || n > 0

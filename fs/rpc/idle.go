@@ -41,7 +41,8 @@ type idleCheck struct {
 func (c *idleCheck) step(arrived time.Time, stamp wire.Transno) error {
 	waited := arrived.Sub(c.arrived)
 	idleMillis := stamp - min(stamp, c.stamp)
-	c.arrived, c.stamp = arrived, max(stamp, c.stamp)
+	c.arrived = arrived
+	c.stamp = max(stamp, c.stamp)
 	if idleMillis > wire.Transno((waited + waited/500 + idleSlack).Milliseconds()) {
 		return status.Errorf(status.NotConnected, "rpc: the client has been idle for %d ms, of which this host has seen %d: "+
 			"the client has to connect anew, since this host may have been put back to a snapshot", idleMillis, waited.Milliseconds())

@@ -125,7 +125,8 @@ func soonest(conns []*bulkConn, bytes int) (best *bulkConn) {
 			cost *= c.nsPerByte / fastest
 		}
 		if best == nil || cost < least {
-			best, least = c, cost
+			best = c
+			least = cost
 		}
 	}
 	return best
@@ -305,7 +306,8 @@ func (v *avoidedAddresses) add(address string, instance uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.until == nil || v.instance != instance {
-		v.instance, v.until = instance, map[string]time.Time{}
+		v.instance = instance
+		v.until = map[string]time.Time{}
 	}
 	v.until[address] = time.Now().Add(avoidTime)
 }

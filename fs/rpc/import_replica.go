@@ -94,7 +94,8 @@ func (i *Import) redirected(body []byte) {
 
 func (i *Import) setReplicasLocked(replicas []string) {
 	if !slices.Equal(i.replicas, replicas) {
-		i.replicas, i.want.addresses = replicas, true
+		i.replicas = replicas
+		i.want.addresses = true
 		handover.Wake(i.kick)
 	}
 }

@@ -154,7 +154,8 @@ func (cn *Conn) chargeServer(c *Call) (err error) {
 			return err
 		}
 	}
-	c.memory.share, c.memory.bytes = cn.share, cost
+	c.memory.share = cn.share
+	c.memory.bytes = cost
 	return nil
 }
 

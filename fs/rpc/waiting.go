@@ -54,7 +54,8 @@ func (t *table) oldestOf(counts func(*flight) bool) string {
 	var since int64
 	for f := range t.all {
 		if at := f.waitingSince.Load(); at != 0 && (oldest == nil || at < since) && counts(f) {
-			oldest, since = f, at
+			oldest = f
+			since = at
 		}
 	}
 	if oldest == nil {

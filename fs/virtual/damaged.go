@@ -29,7 +29,7 @@ func (q DamagedQuery) Name() string {
 func ParseDamaged(name string) (q DamagedQuery, ok bool) {
 	rest, ok := strings.CutPrefix(name, Damaged)
 	parts := strings.Split(rest, ".")
-	if !ok || len(parts) != 3 || parts[0] != KindMDT && parts[0] != KindOST {
+	if !ok || len(parts) != 3 || (parts[0] != KindMDT && parts[0] != KindOST) {
 		return q, false
 	}
 	index, err1 := strconv.ParseUint(parts[1], 10, 32)

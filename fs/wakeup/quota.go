@@ -17,7 +17,7 @@ func usableProcessors(root fs.FS, processors int) int {
 	}
 	for line := range strings.Lines(read("proc/self/cgroup")) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3) // hierarchy, controllers, path
-		if len(fields) < 3 || fields[1] != "" && !slices.Contains(strings.Split(fields[1], ","), "cpu") {
+		if len(fields) < 3 || (fields[1] != "" && !slices.Contains(strings.Split(fields[1], ","), "cpu")) {
 			continue
 		}
 		for dir, above := path.Join("/", fields[2]), true; above; dir, above = path.Dir(dir), dir != "/" {

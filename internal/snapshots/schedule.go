@@ -100,7 +100,8 @@ const clockSlack = 30 * time.Second
 // steady time, so that a clock which keeps jumping cannot push the older snapshots out.
 func (c Class) IsDue(now Moment, existing []Info, last *Moment) bool {
 	name := c.NameAt(now.Wall)
-	if slices.ContainsFunc(existing, func(s Info) bool { return s.Name == name }) || last != nil && c.NameAt(last.Wall) == name {
+	wasMade := last != nil && c.NameAt(last.Wall) == name
+	if slices.ContainsFunc(existing, func(s Info) bool { return s.Name == name }) || wasMade {
 		return false
 	}
 	if last == nil {

@@ -16,7 +16,10 @@ const NameMax = 64
 // CheckName refuses a name that a new snapshot cannot have.
 func CheckName(name string) error {
 	allowed := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("._-+:@", r)
+		isLower := r >= 'a' && r <= 'z'
+		isUpper := r >= 'A' && r <= 'Z'
+		isDigit := r >= '0' && r <= '9'
+		return isLower || isUpper || isDigit || strings.ContainsRune("._-+:@", r)
 	}
 	if name == "" || len(name) > NameMax || name[0] == '.' || name[0] == '-' || strings.ContainsFunc(name, func(r rune) bool { return !allowed(r) }) {
 		return status.Errorf(status.Invalid,

@@ -163,7 +163,8 @@ func (n *node) isProvenBy(p *auth.Petition, rotating bool, now time.Time) bool {
 	if older == nil {
 		return bytes.Equal(p.Proven.Key, n.Key)
 	}
-	return bytes.Equal(p.Key, n.Key) || now.Before(older.Expires) && (rotating || older.Generation == n.Generation)
+	olderIsValid := now.Before(older.Expires) && (rotating || older.Generation == n.Generation)
+	return bytes.Equal(p.Key, n.Key) || olderIsValid
 }
 
 // older returns nil for the newest key, and for one that is not on record.
@@ -182,7 +183,8 @@ func (n *node) certified(key []byte, generation uint32) {
 	if len(n.Key) > 0 && !bytes.Equal(key, n.Key) {
 		n.remember(olderKey{n.Key, n.Generation, n.Expires})
 	}
-	n.Key, n.Generation = key, generation
+	n.Key = key
+	n.Generation = generation
 }
 
 func (n *node) remember(k olderKey) {

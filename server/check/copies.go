@@ -51,7 +51,8 @@ func (r *round) copyOf(f *mdt.File, c layout.Copy, copies []layout.Copy) bool {
 	case there || !slices.ContainsFunc(copies, func(other layout.Copy) bool { there, _ := r.look(other); return there }):
 		return true
 	default:
-		i.finding.Kind, i.finding.Lost = KindMissingObject, true
+		i.finding.Kind = KindMissingObject
+		i.finding.Lost = true
 		i.finding.Detail = fmt.Sprintf("stripe %d of mirror %d is not there, and the other copies are stale or damaged", c.Index, c.Mirror)
 		r.add(i)
 	}
@@ -137,7 +138,8 @@ func (r *round) sizingCopy(f *mdt.File, c *layout.Component, k layout.StripeInde
 		// A writer that has died may have left the primary longer, and the others will follow it.
 		allowed := !f.SizeValid || x.size <= c.ObjectSize(k, f.Size) || (f.Layout.Unsettled && object.Stripe == c.Stripes[k])
 		if allowed && (best == nil || x.size > best.size) {
-			best, chosen = x, object.Stripe
+			best = x
+			chosen = object.Stripe
 		}
 	}
 	for _, x := range all {

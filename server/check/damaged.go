@@ -287,7 +287,8 @@ func (r *run) pathOf(ctx context.Context, f fid.FID) string {
 		var n record.Inode
 		if v, err := m.records.Get(ctx, m.tables.mdt.Inode, f.AppendKey(nil)); err == nil && n.Decode(f, v) == nil {
 			if own, ok := n.Parent(); ok {
-				l, known = mdt.Link{Folder: own.Dir, Name: string(own.Name)}, true
+				l = mdt.Link{Folder: own.Dir, Name: string(own.Name)}
+				known = true
 			}
 		}
 		if !known {

@@ -66,7 +66,8 @@ func (db *database) open(write bool) error {
 		return err
 	}
 	if d, err = boltdev.Open(boltdev.Options{Dir: db.dir, Specs: specs, ReadOnly: !write}); err == nil {
-		db.dev, db.err = d, nil
+		db.dev = d
+		db.err = nil
 	}
 	return err
 }

@@ -100,7 +100,7 @@ func (r *run) inspectFiles(db *database) {
 	}
 	c, err := readConfig(db.dir)
 	if c != nil && db.dev != nil {
-		if l := db.dev.Label(); string(c.Fsname) != l.FSName || l.FSUUID != "" && hex.EncodeToString(c.FsUuid) != l.FSUUID {
+		if l := db.dev.Label(); string(c.Fsname) != l.FSName || (l.FSUUID != "" && hex.EncodeToString(c.FsUuid) != l.FSUUID) {
 			err = errors.New("it is not that of this file system")
 		}
 	}
@@ -110,7 +110,8 @@ func (r *run) inspectFiles(db *database) {
 			if err := os.Remove(filepath.Join(db.dir, configName)); err != nil {
 				f.Problem = err.Error()
 			} else {
-				f.Repaired, f.Done = true, "removed: the next start needs the MGS"
+				f.Repaired = true
+				f.Done = "removed: the next start needs the MGS"
 			}
 		}
 	}

@@ -30,7 +30,8 @@ func inspectReplica(db *database) *replicaInfo {
 		return nil
 	}
 	// A replica may stop with its removal in the log, before it has noted that in its identity.
-	in.Removed = in.Removed || err == nil && !slices.Contains(in.Members, in.Node)
+	isUnlisted := err == nil && !slices.Contains(in.Members, in.Node)
+	in.Removed = in.Removed || isUnlisted
 	return &replicaInfo{Inspection: in, err: err}
 }
 

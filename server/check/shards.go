@@ -109,11 +109,13 @@ func (r *round) shard(f *mdt.File, c *layout.Component, index layout.StripeIndex
 		i.finding.Detail = name + " is missing, damaged or of the wrong size; it can be computed from the other shards"
 		r.addForHealer(i)
 	case !there:
-		i.finding.Kind, i.finding.Lost = KindMissingObject, true
+		i.finding.Kind = KindMissingObject
+		i.finding.Lost = true
 		i.finding.Detail = fmt.Sprintf("%s is not there, %s", name, tooFew)
 		r.add(i)
 	case len(r.damagedCopies[x]) == 0:
-		i.finding.Kind, i.finding.Lost = KindObjectSize, true
+		i.finding.Kind = KindObjectSize
+		i.finding.Lost = true
 		i.finding.Detail = fmt.Sprintf("%s has %d bytes instead of %d, %s", name, x.size, c.LengthAt(index), tooFew)
 		r.add(i)
 	}

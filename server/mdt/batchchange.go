@@ -1,7 +1,6 @@
 package mdt
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -148,7 +147,10 @@ func (b *batch) unlink(ctx context.Context, c *wirepb.Change) error {
 }
 
 func (b *batch) rename(ctx context.Context, c *wirepb.Change) error {
-	if err := cmp.Or(wire.Name(c.Name), wire.Name(c.ToName)); err != nil {
+	if err := wire.Name(c.Name); err != nil {
+		return err
+	}
+	if err := wire.Name(c.ToName); err != nil {
 		return err
 	}
 	r := &b.change.rename

@@ -230,7 +230,8 @@ func (d *delegations) recall(ctx context.Context, k *inodeHolder, q *wirepb.Reca
 	wanted := len(q.Inos) > 0 && !slices.ContainsFunc(q.Inos, func(ino uint64) bool { return d.holderOf(fid.FromIno(ino)) != k })
 	k.mu.Lock()
 	grants, flushes := k.grants, len(q.Inos) == 0 && len(k.reservations) > 0
-	q.All = q.All || wanted && len(k.released) >= releasedMax
+	overflows := wanted && len(k.released) >= releasedMax
+	q.All = q.All || overflows
 	k.mu.Unlock()
 	if !wanted && !flushes && !q.All {
 		return nil

@@ -34,7 +34,7 @@ func (h *Handler) openedInSlots() (map[fid.FID]bool, error) {
 	}
 	err := store.ScanReadable(h.dev, env.New(), store.Range{Table: h.o.Slots}, func(key, value []byte) bool {
 		slot, err := target.DecodeSlot(key, value)
-		if err != nil || slot.Op != wire.OpCreate && slot.Op != wire.OpOpen {
+		if err != nil || (slot.Op != wire.OpCreate && slot.Op != wire.OpOpen) {
 			return true
 		}
 		var reply wirepb.EntryReply

@@ -2,7 +2,6 @@ package mdt
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"time"
 
@@ -29,9 +28,14 @@ func (q *request) failCopy() error {
 	}
 	h := q.h
 	if f.IsAlias() { // Nobody writes it, and its OSTs list the damage that a read has met.
-		err := cmp.Or(q.guard.reach(f), q.op.Txn.Get(f, &q.child))
+		if err := q.guard.reach(f); err != nil {
+			return err
+		}
+		if err := q.op.Txn.Get(f, &q.child); err != nil {
+			return err
+		}
 		q.c.Reply = &wirepb.FailCopyReply{Layout: bytes.Clone(q.child.Layout)}
-		return err
+		return nil
 	}
 	// The open table comes first, since the period hears of a writer before it goes.
 	writer := h.opens.isWriter(f, q.xs) || h.periods.HadWriter(f, q.x.UUID)

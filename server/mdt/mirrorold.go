@@ -29,7 +29,8 @@ type oldHolders struct {
 
 func (l *oldHolders) init(o *Options) {
 	l.clock, l.started, l.lease = o.Clock, o.Clock(), cmp.Or(o.EvictAfter, target.EvictAfterDefault)/2
-	l.exports, l.evicted = map[*export]struct{}{}, map[fid.FID]time.Time{}
+	l.exports = map[*export]struct{}{}
+	l.evicted = map[fid.FID]time.Time{}
 }
 
 func (l *oldHolders) join(s *export) {

@@ -1,8 +1,6 @@
 package mdt
 
 import (
-	"cmp"
-
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
@@ -121,10 +119,22 @@ func (p *layoutPlan) beforeEdit(n *record.Inode) error {
 
 // beforeSwap is beforeEdit for two files that exchange their layouts.
 func (p *layoutPlan) beforeSwap(a, b *record.Inode) error {
-	if err := cmp.Or(p.beforeEdit(a), p.beforeEdit(b), p.mayGetSeals(a.FID, b), p.mayGetSeals(b.FID, a)); err != nil {
+	if err := p.beforeEdit(a); err != nil {
 		return err
 	}
-	return cmp.Or(p.mayGetMirrors(a.FID, layout.IsMirrored(b.Layout)), p.mayGetMirrors(b.FID, layout.IsMirrored(a.Layout)))
+	if err := p.beforeEdit(b); err != nil {
+		return err
+	}
+	if err := p.mayGetSeals(a.FID, b); err != nil {
+		return err
+	}
+	if err := p.mayGetSeals(b.FID, a); err != nil {
+		return err
+	}
+	if err := p.mayGetMirrors(a.FID, layout.IsMirrored(b.Layout)); err != nil {
+		return err
+	}
+	return p.mayGetMirrors(b.FID, layout.IsMirrored(a.Layout))
 }
 
 // commitAll waits, with the operation's locks held, until all that is published is on disk. A replay does not wait.

@@ -29,7 +29,8 @@ func openAhead(q *request) error {
 		return err
 	}
 	bulk := q.c.BulkBuffer(room)[:0]
-	reply.Entries, reply.DataSizes = reply.Entries[:0], reply.DataSizes[:0]
+	reply.Entries = reply.Entries[:0]
+	reply.DataSizes = reply.DataSizes[:0]
 	for _, file := range m.Files {
 		var encoded, data []byte
 		if r := openOneAhead(q, file); r != nil {
@@ -50,7 +51,8 @@ func openAhead(q *request) error {
 		q.h.countBytes(m.Caller.GetJob(), jobReadBytes, len(data), q.op.By.Now)
 	}
 	q.h.stats.readBytes.Add(int64(len(bulk)))
-	q.c.Reply, q.c.ReplyBulk = reply, bulk
+	q.c.Reply = reply
+	q.c.ReplyBulk = bulk
 	return nil
 }
 
@@ -86,7 +88,7 @@ func openOneAhead(q *request, file *wirepb.AheadFile) *wirepb.EntryReply {
 		locks = append(locks, &g.msg.grant)
 	}
 	if !n.IsFile() || n.Nlink == 0 || !n.SizeValid || len(n.Layout) > aheadLayoutMax ||
-		layout.IsMirrored(n.Layout) && !q.x.Features().Has(wire.FeatureMirror) ||
+		(layout.IsMirrored(n.Layout) && !q.x.Features().Has(wire.FeatureMirror)) ||
 		posix.MayOpen(&q.cred, n.Posix(), flags) != nil || !addAheadHandle(q, file.Handle) {
 		if len(locks) > 0 {
 			g.ungrant()
@@ -95,11 +97,13 @@ func openOneAhead(q *request, file *wirepb.AheadFile) *wirepb.EntryReply {
 	}
 	g.grantData(n, &want, flags)
 	if g.dataGranted {
-		g.granted, g.dataGranted = append(g.granted, g.msg.dataGrant.Lock), false
+		g.granted = append(g.granted, g.msg.dataGrant.Lock)
+		g.dataGranted = false
 		locks = append(locks, &g.msg.dataGrant)
 	}
 	r := q.entryReply(n)
-	r.Handle, r.Locks = file.Handle, locks
+	r.Handle = file.Handle
+	r.Locks = locks
 	r.Capabilities = r.Capabilities[:min(len(r.Capabilities), aheadCapabilitiesMax)] // The client asks for the others when it needs them.
 	q.guard.ticket(r, f, permit.Read)
 	return r

@@ -221,7 +221,8 @@ func forgetNamedOSTs(l *layout.Layout, places layout.Places) {
 			if len(c.Wanted) > 0 {
 				c.StripeCount = uint32(len(c.Wanted))
 			}
-			c.StripeOffset, c.Wanted = layout.OffsetAny, c.Wanted[:0]
+			c.StripeOffset = layout.OffsetAny
+			c.Wanted = c.Wanted[:0]
 		}
 	}
 }

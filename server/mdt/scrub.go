@@ -125,7 +125,8 @@ func (s scrubTarget) Recheck(_ context.Context, entry scrub.Entry) (damaged bool
 	damaged = loss.Err != nil
 	if mdd.IsGone(err) {
 		at, named := evidenceOf(&entry)
-		damaged, err = named && t.LeadsTo(at.Dir, at.Name, entry.File), nil
+		damaged = named && t.LeadsTo(at.Dir, at.Name, entry.File)
+		err = nil
 	}
 	if !damaged && err == nil {
 		s.h.ns.Losses.Forget(entry.File)

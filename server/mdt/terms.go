@@ -59,7 +59,7 @@ func delegate(q *request) error {
 		return err
 	case q.xs == nil || q.xs.locks == nil || q.x.ReadOnly:
 		return status.ReadOnly
-	case m.Restore != q.h.target.Recovering() || m.Restore && !q.x.Restored:
+	case m.Restore != q.h.target.Recovering() || (m.Restore && !q.x.Restored):
 		return notDeferred("only a recovery takes delegations back, and it grants no new ones")
 	case (!m.Restore || len(m.Owners)+len(m.Dirs) > 0) && (policy.Frozen() || policy.Fenced() || policy.MapsAny()):
 		return notDeferred("the client's nodemap maps ids, has a fileset or is read-only")
@@ -127,7 +127,7 @@ func (g *guard) seqTicket(seq uint64) uint64 {
 }
 
 func (g *guard) isSeqTicket(ticket, seq uint64) bool {
-	return ticket == g.seqTicket(seq) || g.member.Certified() && g.isTicket(ticket, fid.FID{Seq: fid.Seq(seq)}, permit.Write)
+	return ticket == g.seqTicket(seq) || (g.member.Certified() && g.isTicket(ticket, fid.FID{Seq: fid.Seq(seq)}, permit.Write))
 }
 
 // unused reports whether s is not nil and has no inodes.

@@ -62,7 +62,8 @@ func (p *programs) runsElsewhere(f fid.FID, x *export) bool {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	clients := p.handles[f]
-	return len(clients) > 1 || len(clients) == 1 && clients[x] == 0
+	isAnother := len(clients) == 1 && clients[x] == 0
+	return len(clients) > 1 || isAnother
 }
 
 // writtenElsewhere reports whether another client than x has a file open for writing. A client that writes back after close(2) does not count: it keeps
@@ -70,7 +71,8 @@ func (p *programs) runsElsewhere(f fid.FID, x *export) bool {
 func (t *openTable) writtenElsewhere(f fid.FID, x *export) (written bool) {
 	t.peek(f, func(v *openFile) {
 		for _, w := range v.writers {
-			written = written || w.x != x && w.handles > 0 && w.x.peer.Features().Has(wire.FeatureCloseFlushes)
+			anotherWrites := w.x != x && w.handles > 0 && w.x.peer.Features().Has(wire.FeatureCloseFlushes)
+			written = written || anotherWrites
 		}
 	})
 	return written

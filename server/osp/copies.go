@@ -97,7 +97,8 @@ type sites struct {
 }
 
 func (v *sites) survey(p *ostPool) {
-	v.list, v.best = v.list[:0], v.best[:0]
+	v.list = v.list[:0]
+	v.best = v.best[:0]
 	osts := p.ring.Load().osts
 	for _, o := range osts {
 		v.best = append(v.best, o.candidate())
@@ -123,7 +124,8 @@ func (x *site) compare(y *site) int {
 // takeCopy appends an object on one of a.sites to a.stripes. The error is ErrNoDomain or errNotReady.
 func (s *Set) takeCopy(a *Allocation, w *CopyWish) (err error) {
 	v := &a.sites
-	v.taken, v.best = v.taken[:0], v.best[:0]
+	v.taken = v.taken[:0]
+	v.best = v.best[:0]
 	for _, index := range w.Apart {
 		if o := s.find(index); o != nil {
 			v.taken = append(v.taken, o.domain())

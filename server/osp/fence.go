@@ -37,13 +37,17 @@ type fence struct {
 func (f *fence) step(r *wirepb.ConnectReply, alone bool) {
 	switch {
 	case r.FencedBy != 0 && alone && !f.accepted: // The start count has come from an older backup or copy.
-		f.state, f.epoch = fenceUnknown, max(f.epoch, r.FencedBy+1)
+		f.state = fenceUnknown
+		f.epoch = max(f.epoch, r.FencedBy+1)
 	case r.FencedBy != 0:
-		f.state, f.refusedBy = fenceLost, r.FencedBy
+		f.state = fenceLost
+		f.refusedBy = r.FencedBy
 	case f.epoch != 0 && wire.Features(r.Features).Has(wire.FeatureFence):
-		f.state, f.accepted = fenceHeld, true
+		f.state = fenceHeld
+		f.accepted = true
 	default:
-		f.state, f.accepted = fenceMissing, true
+		f.state = fenceMissing
+		f.accepted = true
 	}
 }
 
@@ -137,7 +141,7 @@ func (s *Set) surveyFences() (highest uint64, obstacles []string) {
 	for _, o := range s.list() {
 		f := o.currentFence()
 		highest = max(highest, f.epoch, f.refusedBy)
-		if f.state == fenceLost || f.state != fenceHeld && (o.up.Load() || !o.switchedOff()) {
+		if f.state == fenceLost || (f.state != fenceHeld && (o.up.Load() || !o.switchedOff())) {
 			names[f.state] = append(names[f.state], o.name)
 		}
 	}

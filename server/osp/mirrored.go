@@ -22,7 +22,8 @@ func (s *Set) tryMirrored(a *Allocation, c *layout.Component) error {
 	primaries.Pool = cmp.Or(c.Mirrors[first].Pool, c.Pool)
 	if first > 0 || asked(c, s.lost) { // Mirrors are there so that nobody waits for one OST.
 		primaries.StripeCount = cmp.Or(uint32(len(c.Wanted)), c.StripeCount)
-		primaries.Wanted, primaries.StripeOffset = nil, layout.OffsetAny
+		primaries.Wanted = nil
+		primaries.StripeOffset = layout.OffsetAny
 	}
 	s.noteNeeded(a, c, first)
 	if err := s.tryStripes(a, &primaries); err != nil {
@@ -130,7 +131,8 @@ func (a *Allocation) spareForCopies(osts []*OSP) {
 	}
 	for i, o := range osts {
 		if !suits(o) {
-			a.cands[i].Deactivated, a.cands[i].Leaving = true, true
+			a.cands[i].Deactivated = true
+			a.cands[i].Leaving = true
 		}
 	}
 }

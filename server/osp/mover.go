@@ -87,7 +87,8 @@ func (o *OSP) Status() Status {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	st.Instance, st.InstanceSince = o.instance, o.instanceSince
+	st.Instance = o.instance
+	st.InstanceSince = o.instanceSince
 	return st
 }
 

@@ -53,7 +53,8 @@ func (o *OSP) survey(ctx context.Context) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.last = max(last, used)
-	o.cursor, o.given = o.last+1, o.last
+	o.cursor = o.last + 1
+	o.given = o.last
 	return nil
 }
 

@@ -158,7 +158,7 @@ func (s *Set) CheckUnproven(ost layout.OSTIndex) error {
 
 // IsSuperseded reports whether a directory with a history is an outdated copy of an OST whose current directory has not been given up.
 func (s *Set) IsSuperseded(ost layout.OSTIndex, history []*wirepb.Position) bool {
-	if o := s.find(ost); s.positions == nil || o != nil && o.Deactivated() {
+	if o := s.find(ost); s.positions == nil || (o != nil && o.Deactivated()) {
 		return false
 	}
 	_, at := s.positions.committed(ost)

@@ -172,7 +172,8 @@ func (o *OST) describeAge(e *env.Env, id fid.ObjectID, m *wirepb.HealRequest, r 
 	r.Missing = a.FileMissing || a.Remade
 	r.Outdated = a.Outdated
 	r.Size = a.Size
-	r.MtimeSec, r.MtimeNsec = a.Mtime.Sec, a.Mtime.Nsec
+	r.MtimeSec = a.Mtime.Sec
+	r.MtimeNsec = a.Mtime.Nsec
 	if m.Verb == wirepb.HealRequest_AGE {
 		return nil
 	}

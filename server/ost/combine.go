@@ -51,7 +51,8 @@ func (f fetch) combine(e *env.Env, id fid.ObjectID, r *wirepb.HealReply) error {
 	if len(sum) == 0 {
 		return nil
 	}
-	c.Bulk, r.Fetched = sum, uint32(len(sum))
+	c.Bulk = sum
+	r.Fetched = uint32(len(sum))
 	return f.write(e, w, runs...)
 }
 

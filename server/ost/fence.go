@@ -64,10 +64,11 @@ func DecodeFence(k, v []byte) (Fence, bool) {
 func (f Fence) admit(r *wirepb.ConnectRequest, connected bool) (next Fence, ok bool) {
 	next = Fence{Group: r.Group, Epoch: max(f.Epoch, r.Epoch), UUID: [16]byte(r.Uuid), Replicated: wire.Features(r.Features).Has(wire.FeatureFence)}
 	if r.Epoch != 0 {
-		return next, r.Epoch > f.Epoch || r.Epoch == f.Epoch && next.UUID == f.UUID
+		isSame := r.Epoch == f.Epoch && next.UUID == f.UUID
+		return next, r.Epoch > f.Epoch || isSame
 	}
 	// An MDT that was downgraded cannot state an epoch. At its first connect it inherits that of an unreplicated MDT which has gone.
-	return next, next.UUID == f.UUID || r.Instance == 0 && !f.Replicated && !connected
+	return next, next.UUID == f.UUID || (r.Instance == 0 && !f.Replicated && !connected)
 }
 
 // connectMDT is Connect for an MDT. Before it admits one, the fence is on disk and no request of an earlier MDT runs or will run.

@@ -83,7 +83,8 @@ func (f fetch) read(ctx context.Context, source *wirepb.FetchSource, into []byte
 func tellFailure(ctx context.Context, r *wirepb.HealReply, err error) {
 	kind := status.Of(err)
 	r.FetchError = []byte(err.Error())
-	r.Unreachable = ctx.Err() != nil || kind != status.BadHandle && kind != status.IO && kind != status.NotExist
+	isOtherError := kind != status.BadHandle && kind != status.IO && kind != status.NotExist
+	r.Unreachable = ctx.Err() != nil || isOtherError
 }
 
 // write stores the call's bulk in runs, as serveWrite does that of an MDT's WRITE.
@@ -94,10 +95,14 @@ func (f fetch) write(e *env.Env, w wanted, runs ...extent.Extent) error {
 	}
 	sc := scratchOf(e)
 	object := sc.fresh()
-	object.OwnerSeq, object.OwnerOid, object.Stripe = m.Object.OwnerSeq, m.Object.OwnerOid, m.Object.Stripe
+	object.OwnerSeq = m.Object.OwnerSeq
+	object.OwnerOid = m.Object.OwnerOid
+	object.Stripe = m.Object.Stripe
 	sc.write.Reset()
 	sc.write.Object = object
-	sc.write.Uid, sc.write.Gid, sc.write.Project = m.Uid, m.Gid, m.Project
+	sc.write.Uid = m.Uid
+	sc.write.Gid = m.Gid
+	sc.write.Project = m.Project
 	sc.runs = append(sc.runs[:0], runs...)
 	if err := o.useHold(&sc.access, peerOf(f.mdt), w); err != nil {
 		return err

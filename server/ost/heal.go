@@ -1,7 +1,6 @@
 package ost
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -83,7 +82,8 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 		err = o.healObject(e, x, c, m, r)
 	}
 	if ofd.IsOutdated(err) { // The healer replaces a missing object if another copy has the data, and never reads it.
-		r.Missing, r.Waiting = true, false
+		r.Missing = true
+		r.Waiting = false
 		err = nil
 	}
 	moved := h.moverRead.Load()
@@ -91,7 +91,9 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	uptime := time.Since(h.started)
-	r.Evictions, r.UptimeNsec, r.CalmNsec = h.evictions, uint64(uptime), uint64(uptime-h.calmSince)
+	r.Evictions = h.evictions
+	r.UptimeNsec = uint64(uptime)
+	r.CalmNsec = uint64(uptime - h.calmSince)
 	c.Reply = r
 	return err
 }
@@ -99,7 +101,10 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 // healObject serves the verbs that name an object.
 func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.HealRequest, r *wirepb.HealReply) error {
 	id, err := objectOf(m.Object)
-	if err = cmp.Or(err, checkRange(m.Start, 0)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := checkRange(m.Start, 0); err != nil {
 		return err
 	}
 	look := func(*ofd.Object) error { return nil }
@@ -166,10 +171,13 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 		r.Missing = true
 		return nil
 	}
-	r.Size, r.Blocks = a.Size, a.Blocks
+	r.Size = a.Size
+	r.Blocks = a.Blocks
 	r.Fence = a.Fence
-	r.MtimeSec, r.MtimeNsec = a.Mtime.Sec, a.Mtime.Nsec
-	r.OwnerSeq, r.OwnerOid = uint64(a.Owner.File.Seq), a.Owner.File.OID
+	r.MtimeSec = a.Mtime.Sec
+	r.MtimeNsec = a.Mtime.Nsec
+	r.OwnerSeq = uint64(a.Owner.File.Seq)
+	r.OwnerOid = a.Owner.File.OID
 	if p := decodePlacement(a.Placement); p != nil {
 		r.Unfinished = !p.Complete
 	}

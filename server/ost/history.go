@@ -90,7 +90,8 @@ func (h historyCall) mendBlocks(in *undo.Range, epoch fid.Epoch) (err error) {
 	switch q.Verb {
 	case wirepb.HistoryRequest_DIGEST:
 		m, err := in.Digest(epoch, &blocks)
-		h.reply.Kinds, h.reply.Digests = m.Kinds, m.Digests
+		h.reply.Kinds = m.Kinds
+		h.reply.Digests = m.Digests
 		return err
 	case wirepb.HistoryRequest_READ:
 		h.call.ReplyBulk, err = in.Read(h.call.BulkBuffer(wire.HistoryBytes)[:0], epoch, &blocks)

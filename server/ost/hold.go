@@ -114,7 +114,8 @@ func (o *OST) takeHold(ctx context.Context, e *env.Env, l *lockd.LocalLock, m *w
 		return o.locks.Lock(ctx, e, l)
 	}
 	// A write lock is checked after its grant. So each one either meets the fence, or is in the way of this lock.
-	l.Mode, l.Extent = ldlm.EX, extent.Extent{End: extent.EOF}
+	l.Mode = ldlm.EX
+	l.Extent = extent.Extent{End: extent.EOF}
 	if err := o.raiseFence(e, l.Res.Object(), m); err != nil {
 		return err
 	}
@@ -147,7 +148,7 @@ func (o *OST) useHold(a *access, p *peer, w wanted) error {
 	switch {
 	case h == nil || !h.live():
 		return status.Errorf(status.BadHandle, "%s: the hold on object %v has ended", o.o.Name, w.id)
-	case h.id != w.id || w.ext.Start < h.ext.Start || w.ext.End > h.ext.End || w.write && !h.write:
+	case h.id != w.id || w.ext.Start < h.ext.Start || w.ext.End > h.ext.End || (w.write && !h.write):
 		return status.Errorf(status.Invalid, "%s: the hold on %v of object %v does not allow this for %v of object %v", o.o.Name, h.ext, h.id, w.ext, w.id)
 	}
 	h.lease.Reset(o.o.HoldTime)

@@ -40,7 +40,8 @@ func (s versions) open(e *env.Env, id fid.ObjectID) (r readable, err error) {
 	} else {
 		r.live, err = s.ofd.Objects.Acquire(e, id)
 	}
-	if errors.Is(err, status.NotExist) || err == nil && r.live == nil && r.past == nil {
+	isAbsent := err == nil && r.live == nil && r.past == nil
+	if errors.Is(err, status.NotExist) || isAbsent {
 		err = status.Errorf(status.NotExist, "%s: object %v is not there", s.name, id)
 	}
 	return r, err

@@ -118,7 +118,8 @@ func (s *sources) release(used *source) {
 // open begins to connect, and does not wait.
 func (s *sources) open(name string, addresses []string) (*source, error) {
 	options := s.options
-	options.Target, options.Addresses = name, addresses
+	options.Target = name
+	options.Addresses = addresses
 	imp, err := rpc.NewImport(options)
 	if err != nil {
 		return nil, err
@@ -144,7 +145,8 @@ func (s *sources) makeRoomLocked() (oldest *source) {
 	oldestName := ""
 	for name, other := range s.byName {
 		if other.users == 0 && (oldest == nil || other.used.Before(oldest.used)) {
-			oldest, oldestName = other, name
+			oldest = other
+			oldestName = name
 		}
 	}
 	delete(s.byName, oldestName)

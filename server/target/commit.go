@@ -72,7 +72,9 @@ func (t *Target) Waiting() int {
 
 func (q *commitQueue) start(kv store.KV) {
 	ctx, cancel := context.WithCancel(context.Background())
-	q.kv, q.cancel, q.wake = kv, cancel, make(chan struct{}, 1)
+	q.kv = kv
+	q.cancel = cancel
+	q.wake = make(chan struct{}, 1)
 	q.done.Go(func() { q.run(ctx) })
 }
 
@@ -150,7 +152,8 @@ func (q *commitQueue) retry(w commitWaiter) {
 	var e *env.Env
 	q.mu.Lock()
 	if last := len(q.envs) - 1; last >= 0 {
-		e, q.envs = q.envs[last], q.envs[:last]
+		e = q.envs[last]
+		q.envs = q.envs[:last]
 	}
 	q.mu.Unlock()
 	if e == nil {

@@ -138,7 +138,8 @@ func (x *dirIndex) setSorted(dir uint64, order FileOrder, files []FileKey) {
 		return
 	}
 	if d.sorted == nil {
-		d.sorted, d.changes = new([FileOrders][]FileKey), 0
+		d.sorted = new([FileOrders][]FileKey)
+		d.changes = 0
 	}
 	d.sorted[order] = files
 }

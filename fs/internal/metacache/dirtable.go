@@ -97,7 +97,8 @@ func (t *dirTable) merge() {
 	if len(t.entries) < cap(t.entries)/2 {
 		t.entries = slices.Clone(t.entries)
 	}
-	t.changes, t.removals = nil, 0
+	t.changes = nil
+	t.removals = 0
 	t.bytes = tableBytes
 	for _, e := range t.entries {
 		t.bytes += e.bytes()

@@ -155,7 +155,9 @@ func (p *DirTables) keep(r *Request, dir fid.FID, reply *mdc.Page, entries []Tab
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.find(dir)
-	if t == nil && reply.Cookie == 0 || t != nil && t.epoch != r.epoch && t.epoch != 0 {
+	isFirst := t == nil && reply.Cookie == 0
+	isOutdated := t != nil && t.epoch != r.epoch && t.epoch != 0
+	if isFirst || isOutdated {
 		t = p.addLocked(dir, r.epoch)
 	}
 	if t == nil {
@@ -171,7 +173,7 @@ func (p *DirTables) keep(r *Request, dir fid.FID, reply *mdc.Page, entries []Tab
 // usable returns a directory's table if that is right, and else nil.
 func (p *DirTables) usable(dir fid.FID) *dirTable {
 	t := p.find(dir)
-	if t != nil && (t.epoch == 0 && p.deferred(dir) || p.isLockedSince(dir, t.epoch)) {
+	if t != nil && ((t.epoch == 0 && p.deferred(dir)) || p.isLockedSince(dir, t.epoch)) {
 		return t
 	}
 	return nil
@@ -182,7 +184,8 @@ func (p *DirTables) usable(dir fid.FID) *dirTable {
 func (p *DirTables) Read(dir fid.FID, cookie uint64, plus bool, buf []byte) (n int, eof, ok bool) {
 	entries, eof := p.page(p.usable(dir), cookie)
 	// A listing for a 32-bit program needs the entry behind each one.
-	if len(entries) < 2 && !eof || plus && !p.haveAttributes(entries) {
+	tooFew := len(entries) < 2 && !eof
+	if tooFew || (plus && !p.haveAttributes(entries)) {
 		p.misses.Add(1)
 		return 0, false, false
 	}

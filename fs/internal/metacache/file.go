@@ -161,6 +161,8 @@ func (c *Cache) KeepSize(asked uint64, a *attr.Attr) {
 	}
 	a.SizeValid = true
 	n.attr.SizeValid = true
-	n.attr.Size, n.attr.Blocks = a.Size, a.Blocks
-	n.attr.Mtime, n.attr.Ctime = a.Mtime, a.Ctime
+	n.attr.Size = a.Size
+	n.attr.Blocks = a.Blocks
+	n.attr.Mtime = a.Mtime
+	n.attr.Ctime = a.Ctime
 }

@@ -60,7 +60,10 @@ func describe[V any](s *stats.TableStats, m *xsync.Map[uint64, V]) {
 		return
 	}
 	st := m.Stats()
-	s.Buckets, s.Empty = int64(st.RootBuckets), int64(st.EmptyBuckets)
-	s.Entries, s.Longest = int64(st.Size), int64(st.MaxEntries)
-	s.Grows, s.Shrinks = st.TotalGrowths, st.TotalShrinks
+	s.Buckets = int64(st.RootBuckets)
+	s.Empty = int64(st.EmptyBuckets)
+	s.Entries = int64(st.Size)
+	s.Longest = int64(st.MaxEntries)
+	s.Grows = st.TotalGrowths
+	s.Shrinks = st.TotalShrinks
 }

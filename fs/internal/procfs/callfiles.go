@@ -36,7 +36,8 @@ func (f *callFile) read(p *FS, thread uint32, b []byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	f.thread, f.fd = thread, fd
+	f.thread = thread
+	f.fd = fd
 	return unix.Pread(fd, b, 0)
 }
 

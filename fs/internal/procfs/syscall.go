@@ -100,7 +100,8 @@ func (c SystemCall) Writes() bool {
 // Chowns reports whether the call is chown(2) or one of its variants.
 func (c SystemCall) Chowns() bool {
 	const chown, lchown = 92, 94 // Newer architectures lack these two.
-	return !c.Compat && (c.Number == unix.SYS_FCHOWNAT || c.Number == unix.SYS_FCHOWN || runtime.GOARCH == "amd64" && (c.Number == chown || c.Number == lchown))
+	isLegacyCall := runtime.GOARCH == "amd64" && (c.Number == chown || c.Number == lchown)
+	return !c.Compat && (c.Number == unix.SYS_FCHOWNAT || c.Number == unix.SYS_FCHOWN || isLegacyCall)
 }
 
 // OnlyChecks reports whether a thread waits for a directory's attributes to check permission and no more: calls that open, make, move or
@@ -108,7 +109,7 @@ func (c SystemCall) Chowns() bool {
 // (docs/design-client.md, "Scheduling"). For other calls, such as stat(2), only the thread's stack in the kernel tells.
 func (p *FS) OnlyChecks(thread uint32) bool {
 	call, known := p.callOfSender(thread)
-	return call.namesOnly() || known && !call.Running && p.waitsInPermissionCheck(thread)
+	return call.namesOnly() || (known && !call.Running && p.waitsInPermissionCheck(thread))
 }
 
 // CreatesExclusively reports whether a thread waits for the lookup of the very name that it is creating with O_EXCL. It needs CAP_SYS_ADMIN.

@@ -166,7 +166,8 @@ func exitsBySignal(status []byte) bool {
 // request does not tell, so this looks at the thread's auxiliary vector. It is false for a thread that this process may not look at.
 func (p *FS) TakesWideOffsets(thread uint32) bool {
 	vector, err := p.Read(thread, "auxv")
-	if errors.Is(err, unix.ESRCH) || err == nil && len(vector) == 0 { // It has no memory of its own.
+	isEmpty := err == nil && len(vector) == 0
+	if errors.Is(err, unix.ESRCH) || isEmpty { // It has no memory of its own.
 		return true
 	}
 	// The vector is pairs of words, a small type and a value. In a 32-bit program the first eight bytes are both, and the value is not 0.

@@ -139,16 +139,20 @@ func (q *Queue) remove(request *node) {
 func (q *Queue) add(parent *node, flow Flow) *node {
 	var n *node
 	if last := len(q.spare) - 1; last >= 0 {
-		n, q.spare = q.spare[last], q.spare[:last]
+		n = q.spare[last]
+		q.spare = q.spare[:last]
 	} else {
 		n = &node{granted: make(chan struct{}, 1)}
 	}
-	n.parent, n.flow, n.deficit = parent, flow, Quantum
+	n.parent = parent
+	n.flow = flow
+	n.deficit = Quantum
 	if parent.first == nil {
 		parent.first, n.prev, n.next = n, n, n
 		return n
 	}
-	n.prev, n.next = parent.first.prev, parent.first
+	n.prev = parent.first.prev
+	n.next = parent.first
 	n.prev.next, n.next.prev = n, n
 	return n
 }
@@ -167,7 +171,9 @@ func (n *node) unlink() {
 		n.parent.first = n.next
 	}
 	n.prev.next, n.next.prev = n.next, n.prev
-	n.parent, n.prev, n.next = nil, nil, nil
+	n.parent = nil
+	n.prev = nil
+	n.next = nil
 }
 
 // advance passes the turn on until a child has it that may be served. Each one that is passed over gets the quantum of its next round.

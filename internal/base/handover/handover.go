@@ -57,7 +57,8 @@ func (t *Timer) Arm() {
 		return
 	}
 	wait := t.Pace.Next(t.period, t.Steps-t.Checked)
-	t.armed, t.Checked = true, t.Steps
+	t.armed = true
+	t.Checked = t.Steps
 	if t.timer == nil {
 		t.timer = time.AfterFunc(wait, t.expire)
 		return

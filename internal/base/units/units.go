@@ -59,7 +59,7 @@ func SizeAndUnit(text string, bare uint64) (size, unit uint64, err error) {
 // A number without a unit is multiplied by bare. If bare is 0, only 0 may lack a unit.
 func Duration(text string, bare time.Duration) (time.Duration, error) {
 	text = strings.TrimSpace(text)
-	if d, err := time.ParseDuration(text); err == nil && d > 0 || text == "0" {
+	if d, err := time.ParseDuration(text); (err == nil && d > 0) || text == "0" {
 		return d, nil
 	}
 	sum, _, err := nanoseconds(text, bare)
@@ -85,7 +85,8 @@ func LongSeconds(text string, bare time.Duration) (seconds int64, smallest time.
 }
 
 func nanoseconds(text string, bare time.Duration) (sum *big.Int, smallest time.Duration, err error) {
-	sum, smallest = new(big.Int), math.MaxInt64
+	sum = new(big.Int)
+	smallest = math.MaxInt64
 	for rest := text; ; {
 		var unit time.Duration
 		m := durationPart.FindStringSubmatch(rest)

@@ -59,7 +59,8 @@ func (e *encoder) encode(batch []*change) *wirepb.BatchRequest {
 			Mode: c.mode, Flags: c.flags, Offset: c.offset, Unnamed: c.unnamed, Name: m.Name[:0]}
 		q.Changes = append(q.Changes, m)
 		if c.n == nil || e.gone[c.n] {
-			m.Void, m.VoidBytes = true, uint32(len(c.value))
+			m.Void = true
+			m.VoidBytes = uint32(len(c.value))
 			continue
 		}
 		m.Ino, m.Replaced, m.Name, m.ToName, m.Value = e.number(c.n), e.number(c.replaced), append(m.Name, c.name...), []byte(c.toName), c.value

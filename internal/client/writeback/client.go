@@ -44,7 +44,8 @@ func (c *Cache) lookupLocked(ctx context.Context, who *mdc.Caller, parent fid.FI
 		return cmp.Or(c.flushLocked(ctx, c.log.last), errNotDeferred)
 	}
 	if n := c.tree.names[at]; n != nil {
-		*a, n.lookedUp = n.attr, true
+		*a = n.attr
+		n.lookedUp = true
 		_, err := c.heldLocked(n.attr.FID)
 		return err
 	}
@@ -91,7 +92,8 @@ func (c *Cache) tell(f fid.FID, at entry) (t client.Told, isHeld bool) {
 	n := c.tree.inodes[f.Ino()]
 	if n != nil && n.state == held && n.attr.Nlink > 0 && c.o.Locks.Usable() {
 		t = client.Told{Attr: true, Entry: n.lookedUp && n.at == at}
-		n.toldAttr, n.toldName = true, n.toldName || t.Entry
+		n.toldAttr = true
+		n.toldName = n.toldName || t.Entry
 	}
 	return t, n != nil
 }

@@ -94,8 +94,13 @@ func (c *Cache) create(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 			ch.flags, ch.unfinished, file.created = what.Flags|syscall.O_CREAT, file.writes(), c.log.last+1
 		}
 		now := c.logLocked(t, &ch)
-		a.Atime, a.Mtime, a.Ctime, a.Btime = now, now, now, now
-		n.attr, n.appendTo, n.defined = *a, n.changed, n.changed
+		a.Atime = now
+		a.Mtime = now
+		a.Ctime = now
+		a.Btime = now
+		n.attr = *a
+		n.appendTo = n.changed
+		n.defined = n.changed
 		c.tree.inodes[n.ino()] = n
 		c.tree.link(dir, n, name, now)
 		return nil
@@ -118,7 +123,8 @@ func (c *Cache) makeTop(ctx context.Context, who *mdc.Caller, parent fid.FID, na
 	if err != nil {
 		return err
 	}
-	if err = c.release(ctx, true, fid.FID{}, entry{parent.Ino(), name}); err == nil { // The MDT also accepts the FIDs of a sequence only roughly in their order.
+	// The MDT also accepts the FIDs of a sequence only roughly in their order.
+	if err = c.release(ctx, true, fid.FID{}, entry{parent.Ino(), name}); err == nil {
 		err = c.o.Client.Make(ctx, who, parent, name, &what, a)
 	}
 	c.mu.Lock()

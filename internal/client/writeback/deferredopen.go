@@ -107,8 +107,11 @@ func (f *deferredOpen) write(ctx context.Context, data []byte, offset uint64, th
 		blocks := (end + mdc.BlockSize - 1) / mdc.BlockSize * (mdc.BlockSize / 512)
 		ch, grown := c.log.at(n.appendTo), int(blocks-n.attr.Blocks)*512
 		n.data = append(n.data, data...)
-		ch.value, ch.written, ch.weight = n.data[int(offset)-len(ch.value):], time.Now(), ch.weight+grown
-		c.log.weight, c.log.unsent = c.log.weight+grown, c.log.unsent+len(data)
+		ch.value = n.data[int(offset)-len(ch.value):]
+		ch.written = time.Now()
+		ch.weight = ch.weight + grown
+		c.log.weight = c.log.weight + grown
+		c.log.unsent = c.log.unsent + len(data)
 		n.attr.Size, n.attr.Blocks, n.attr.Mtime = end, blocks, attr.TimeOf(ch.written)
 		n.touch(n.attr.Mtime)
 		return nil
@@ -167,7 +170,7 @@ func (f *deferredOpen) closeLocked() {
 	c, n := f.c, f.n
 	if f.writes() {
 		switch t, err := c.rights.termsFor(n.template, &n.attr); {
-		case err != nil || t.Logged && c.log.full(): // The changelog gets its record from an ordinary close.
+		case err != nil || (t.Logged && c.log.full()): // The changelog gets its record from an ordinary close.
 			c.startReleaseLocked(n)
 			return
 		case t.Logged:
@@ -201,7 +204,8 @@ func (f *deferredOpen) becomeOrdinaryLocked() {
 	h := f.unnamed
 	f.err = f.n.lost
 	if h != nil {
-		f.unnamed, f.n.large = nil, false
+		f.unnamed = nil
+		f.n.large = false
 		c.large--
 	} else if f.err == nil {
 		h, f.err = f.adoptLocked()

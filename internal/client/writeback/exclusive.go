@@ -39,13 +39,16 @@ func (w *leaseWishes) isDue(dir *attr.Attr, now time.Time) bool {
 	ino := dir.FID.Ino()
 	s := &w.slots[ino%uint64(len(w.slots))]
 	if s.dir != ino {
-		s.dir, s.creates, s.asked = ino, 0, time.Time{}
+		s.dir = ino
+		s.creates = 0
+		s.asked = time.Time{}
 	}
 	s.creates++
 	if s.creates <= createsBeforeLease+dir.Size/leaseBytesPerCreate || now.Sub(s.asked) < leasePause || w.renaming > 0 {
 		return false
 	}
-	s.creates, s.asked = 0, now
+	s.creates = 0
+	s.asked = now
 	return true
 }
 

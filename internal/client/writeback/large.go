@@ -148,8 +148,10 @@ func (f *deferredOpen) createUnnamed(parent fid.FID, what *mdc.Creation, head []
 	if refusal == nil && n.lost == nil {
 		f.unnamed = h
 		c.log.dropContent(c.log.at(f.created))
-		n.data, n.attr.Atime = nil, a.Atime
-		n.attr.Mtime, n.attr.Ctime = a.Mtime, a.Ctime
+		n.data = nil
+		n.attr.Atime = a.Atime
+		n.attr.Mtime = a.Mtime
+		n.attr.Ctime = a.Ctime
 		h.UpdateAttr(&n.attr)
 	} else {
 		f.staySmallLocked(h)
@@ -205,7 +207,7 @@ func (f *deferredOpen) flushLargeLocked(thread uint32) error {
 	}
 	// Closes that overlap must not keep the log waiting for ever.
 	due := c.log.demanded >= f.created || time.Since(ch.time) >= openDelay
-	if f.writeBacks >= writeBacksMax || due && f.writeBacks > 0 || c.neighbours.closeMustWait(time.Now()) {
+	if f.writeBacks >= writeBacksMax || (due && f.writeBacks > 0) || c.neighbours.closeMustWait(time.Now()) {
 		return errNotDeferred
 	}
 	f.writtenSinceClose = false
@@ -249,7 +251,8 @@ func (c *Cache) setattrOfLarge(ctx context.Context, who *mdc.Caller, f fid.FID, 
 		c.startReleaseLocked(n)
 		return err
 	}
-	a.Nlink, a.Btime = n.attr.Nlink, n.attr.Btime
+	a.Nlink = n.attr.Nlink
+	a.Btime = n.attr.Btime
 	n.attr = *a
 	return nil
 }

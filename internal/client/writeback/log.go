@@ -116,14 +116,17 @@ func (l *log) add(c *change) {
 // dropContent makes an unsent create that of an unnamed inode.
 func (l *log) dropContent(c *change) {
 	l.unsent -= len(c.value)
-	c.unnamed, c.value, c.layout, c.written = true, nil, nil, time.Time{}
+	c.unnamed = true
+	c.value = nil
+	c.layout = nil
+	c.written = time.Time{}
 }
 
 // cut returns the number of the last change that is to be sent now, sent for none. A batch ends before a file that is still being written, so
 // that a name arrives with its bytes.
 func (l *log) cut(now time.Time) uint64 {
 	end := l.sent
-	if end == l.last || l.demanded <= end && !l.fillsBatch() && !l.isDue(l.at(end+1), delay, now) {
+	if end == l.last || (l.demanded <= end && !l.fillsBatch() && !l.isDue(l.at(end+1), delay, now)) {
 		return end
 	}
 	var layout []byte
@@ -131,12 +134,15 @@ func (l *log) cut(now time.Time) uint64 {
 		c := l.at(end + 1)
 		size += c.size()
 		if c.layout != nil && !bytes.Equal(c.layout, layout) {
-			size, layout = size+len(c.layout), c.layout
+			size = size + len(c.layout)
+			layout = c.layout
 		}
 		if c.blockers > 0 {
 			break
 		}
-		if size > batchBytes && end > l.sent || c.unfinished && l.demanded <= end && !l.isDue(c, openDelay, now) {
+		isFull := size > batchBytes && end > l.sent
+		canWait := c.unfinished && l.demanded <= end && !l.isDue(c, openDelay, now)
+		if isFull || canWait {
 			break
 		}
 	}

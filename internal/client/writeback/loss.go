@@ -125,7 +125,10 @@ func (c *Cache) Evicted() {
 	}
 	r := &c.rights
 	clear(r.tickets)
-	r.inUse, r.spare, r.next, r.floor = 0, 0, 0, 0
+	r.inUse = 0
+	r.spare = 0
+	r.next = 0
+	r.floor = 0
 	r.evictions++
 	clear(r.making)
 	clear(r.leased)

@@ -33,7 +33,8 @@ func (c Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 		}
 		now := c.Cache.logLocked(t, &change{kind: wire.ChangeUnlink, by: originOf(who), job: who.Job, n: n, dir: dir, name: name, mode: n.attr.Mode})
 		c.Cache.tree.unlink(dir, n, now)
-		n.attr.Nlink, dir.hidden = 0, dir.changed
+		n.attr.Nlink = 0
+		dir.hidden = dir.changed
 		return nil
 	})
 	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}, at); !ordinary {

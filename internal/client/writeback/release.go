@@ -262,7 +262,8 @@ func (c *Cache) recalledLocked(q *wirepb.RecallRequest) (inodes []*inode) {
 		}
 	}
 	for ino, n := range c.tree.inodes {
-		if q.All || slices.Contains(q.Inos, ino) || !n.attr.IsDir() && slices.Contains(q.Inos, n.at.dir) {
+		inRecalledDir := !n.attr.IsDir() && slices.Contains(q.Inos, n.at.dir)
+		if q.All || slices.Contains(q.Inos, ino) || inRecalledDir {
 			inodes = append(inodes, n)
 		}
 	}

@@ -32,7 +32,8 @@ type sender struct {
 
 // logLocked logs a change under its terms, and returns its time.
 func (c *Cache) logLocked(t *terms, ch *change) attr.Time {
-	ch.time, ch.logged = time.Now(), t.Logged
+	ch.time = time.Now()
+	ch.logged = t.Logged
 	c.log.add(ch)
 	if !c.sender.ticking || c.log.fillsBatch() {
 		c.wakeSender()

@@ -52,10 +52,14 @@ func (c *Cache) setattrLocked(who *mdc.Caller, n *inode, t *terms, valid attr.Va
 		if _, err := c.rights.termsFor(n.template, &next); err != nil {
 			return err
 		}
-		ch.weight, n.appendTo = int(next.Blocks)*512, 0
+		ch.weight = int(next.Blocks) * 512
+		n.appendTo = 0
 	}
 	now := c.logLocked(t, &ch)
-	n.attr.Mode, n.attr.UID, n.attr.GID, n.hidden = next.Mode, next.UID, next.GID, n.changed
+	n.attr.Mode = next.Mode
+	n.attr.UID = next.UID
+	n.attr.GID = next.GID
+	n.hidden = n.changed
 	n.defined = n.changed
 	n.touch(now)
 	switch {
@@ -66,9 +70,11 @@ func (c *Cache) setattrLocked(who *mdc.Caller, n *inode, t *terms, valid attr.Va
 	}
 	switch {
 	case valid.Has(attr.ValidMtime):
-		n.attr.Mtime, n.appendTo = want.Mtime, 0
+		n.attr.Mtime = want.Mtime
+		n.appendTo = 0
 	case valid.Has(attr.ValidMtimeNow):
-		n.attr.Mtime, n.appendTo = now, 0
+		n.attr.Mtime = now
+		n.appendTo = 0
 	}
 	return nil
 }

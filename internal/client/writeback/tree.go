@@ -114,7 +114,8 @@ func (n *inode) count(child *inode, delta int, now attr.Time) {
 		n.attr.Nlink += uint32(delta)
 	}
 	n.entries += uint64(delta)
-	n.attr.Size, n.attr.Mtime = attr.DirSize(n.entries), now
+	n.attr.Size = attr.DirSize(n.entries)
+	n.attr.Mtime = now
 	n.touch(now)
 }
 
@@ -143,7 +144,8 @@ func (t *tree) path(n *inode) string {
 
 // drop takes n out of the tree.
 func (t *tree) drop(n *inode) {
-	n.state, n.data = released, nil
+	n.state = released
+	n.data = nil
 	delete(t.inodes, n.ino())
 	if n.others > 0 {
 		t.others.Forget(n.ino())
@@ -162,7 +164,7 @@ func (c *Cache) Holds(f fid.FID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n := c.tree.inodes[f.Ino()]
-	return n != nil && n.state < opening || c.rights.making[f.Ino()]
+	return (n != nil && n.state < opening) || c.rights.making[f.Ino()]
 }
 
 // Entered implements client.Deferrer. No change of the directory has been deferred during the request, because the kernel keeps it locked.
@@ -170,7 +172,10 @@ func (c *Cache) Entered(a attr.Attr, name string, delta int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if dir := c.tree.inodes[a.FID.Ino()]; dir != nil {
-		dir.attr.Mtime, dir.attr.Ctime, dir.attr.Nlink, dir.attr.Size = a.Mtime, a.Ctime, a.Nlink, a.Size
+		dir.attr.Mtime = a.Mtime
+		dir.attr.Ctime = a.Ctime
+		dir.attr.Nlink = a.Nlink
+		dir.attr.Size = a.Size
 		dir.entries += uint64(delta)
 		c.tree.countOther(dir, name, delta)
 	}

@@ -150,11 +150,12 @@ func (c Client) Removexattr(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 func (c *Cache) changeXattr(ctx context.Context, who *mdc.Caller, f fid.FID, kind wire.ChangeKind, x mdc.Xattr) error {
 	return c.changeBy(ctx, who, f, func(n *inode, t *terms) error {
 		x.Value = bytes.Clone(x.Value)
-		if n.leased || !n.setUserXattr(who, t, kind, x) && !n.setTrivialACL(who, t, kind, x) {
+		if n.leased || (!n.setUserXattr(who, t, kind, x) && !n.setTrivialACL(who, t, kind, x)) {
 			return errNotDeferred
 		}
 		n.touch(c.logLocked(t, &change{kind: kind, by: originOf(who), job: who.Job, n: n, name: x.Name, value: x.Value, weight: len(x.Value)}))
-		n.attr.NoXattr, n.hidden = len(n.xattrs) == 0, n.changed
+		n.attr.NoXattr = len(n.xattrs) == 0
+		n.hidden = n.changed
 		return nil
 	})
 }

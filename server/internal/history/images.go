@@ -93,7 +93,11 @@ func (r *Recorder) Record(h *Images, e *env.Env, tx *store.Tx, epoch fid.Epoch, 
 		r.kinds = map[shortKey]byte{}
 	}
 	clear(r.kinds)
-	r.h, r.e, r.tx, r.epoch, r.added = h, e, tx, epoch, 0
+	r.h = h
+	r.e = e
+	r.tx = tx
+	r.epoch = epoch
+	r.added = 0
 	inodes := &h.Covers[0]
 	for _, key := range touched {
 		if err := r.save(inodes, key); err != nil {
@@ -127,7 +131,8 @@ func (r *Recorder) Record(h *Images, e *env.Env, tx *store.Tx, epoch fid.Epoch, 
 }
 
 func shortKeyOf(c *Cover, key []byte) (k shortKey, fits bool) {
-	k.table, k.size = c.Live, len(key)
+	k.table = c.Live
+	k.size = len(key)
 	return k, copy(k.key[:], key) == len(key)
 }
 
@@ -206,7 +211,8 @@ func (h *Images) noteDamage(tx *store.Tx, d *store.Damage, highest fid.Epoch) {
 	concerns := d.Table == ChangesName
 	for _, c := range h.Covers {
 		if d.Table == c.Name || d.Table == ImagesName(c.Name) {
-			concerns, l.Table = true, c.Name
+			concerns = true
+			l.Table = c.Name
 		}
 	}
 	if concerns && highest > 0 {

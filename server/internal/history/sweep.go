@@ -82,7 +82,8 @@ func (s *Sweep) readPage(e *env.Env, c *Cover) (images []sweptImage, next []byte
 				next = bytes.Clone(key)
 				return false
 			}
-			last, before = append(last[:0], key...), 0
+			last = append(last[:0], key...)
+			before = 0
 		}
 		images = append(images, sweptImage{at: e.Copy(at), size: imageBytes(at, image), before: before})
 		before = epoch

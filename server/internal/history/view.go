@@ -58,7 +58,8 @@ func (v View) Get(e *env.Env, table store.Table, key []byte) ([]byte, error) {
 	var image []byte
 	found := false
 	err := kv.Scan(e, c.Images, imageKey(e, key, v.Epoch), end, func(_, value []byte) bool {
-		image, found = e.Copy(value), true
+		image = e.Copy(value)
+		found = true
 		return false
 	})
 	switch {
@@ -132,8 +133,8 @@ func (v View) imagePage(e *env.Env, c *Cover, from, to []byte) (page []pair, end
 
 // merge calls fn for the records below end, in order. An image replaces the live record.
 func merge(live, images []pair, end []byte, fn func(key, value []byte) bool) (more bool, err error) {
-	for len(images) > 0 || len(live) > 0 && bytes.Compare(live[0].key, end) < 0 {
-		if len(images) == 0 || len(live) > 0 && bytes.Compare(live[0].key, images[0].key) < 0 {
+	for len(images) > 0 || (len(live) > 0 && bytes.Compare(live[0].key, end) < 0) {
+		if len(images) == 0 || (len(live) > 0 && bytes.Compare(live[0].key, images[0].key) < 0) {
 			if !fn(live[0].key, live[0].value) {
 				return false, nil
 			}

@@ -140,7 +140,7 @@ func (a aliases) locate(s *history.Snapshot, n *record.Inode) error {
 	if written {
 		var home record.Inode
 		err := holderOf{t: a.t, from: a.t.NS.KV}.read(n.DataID(), &home)
-		if errors.Is(err, store.ErrNotFound) || IsDamaged(err) || err == nil && home.DecodeLayout(&now) != nil {
+		if errors.Is(err, store.ErrNotFound) || IsDamaged(err) || (err == nil && home.DecodeLayout(&now) != nil) {
 			return history.ErrLost
 		}
 		if err != nil {
@@ -186,9 +186,14 @@ func takeObjects(c *layout.Component, live *layout.Layout, s *history.Snapshot) 
 	if now == nil || now.Extent.Start != c.Extent.Start || now.StripeSize != c.StripeSize || len(now.Stripes) != len(c.Stripes) {
 		return false
 	}
-	c.Stripes, c.Mirrors, c.Copies, c.Code, c.Seal = now.Stripes, now.Mirrors, nil, now.Code, nil
+	c.Stripes = now.Stripes
+	c.Mirrors = now.Mirrors
+	c.Copies = nil
+	c.Code = now.Code
+	c.Seal = nil
 	if now.Coded() { // It was coded only because all its snapshots have its present bytes. Parity protects those, and no older version.
-		c.Copies, c.Seal = now.Copies, now.Seal
+		c.Copies = now.Copies
+		c.Seal = now.Seal
 		return true
 	}
 	for i := 0; len(now.Copies) > 0 && i < len(now.Stripes); i++ {

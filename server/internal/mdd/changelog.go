@@ -14,7 +14,10 @@ func (t *Txn) Logs(kind changelog.Type) bool { return t.NS.Changelog.Mask().Has(
 func (t *Txn) newRecord(kind changelog.Type, f fid.FID) changelog.Record {
 	r := changelog.Record{Type: kind, Target: f, Time: t.Now, Flags: changelog.Nobody, Client: t.NID}
 	if t.Cred != nil {
-		r.Flags, r.UID, r.GID, r.Job = 0, t.Cred.UID, t.Cred.GID, t.Job
+		r.Flags = 0
+		r.UID = t.Cred.UID
+		r.GID = t.Cred.GID
+		r.Job = t.Job
 	}
 	return r
 }
@@ -25,7 +28,8 @@ func (t *Txn) LogName(kind changelog.Type, n *record.Inode, l record.Link) {
 		return
 	}
 	r := t.newRecord(kind, n.FID)
-	r.Parent, r.Name = l.Dir, l.Name
+	r.Parent = l.Dir
+	r.Name = l.Name
 	if (kind == changelog.Unlink || kind == changelog.Rmdir) && n.Nlink == 0 {
 		r.Flags |= changelog.LastLink
 	}
@@ -44,7 +48,9 @@ func (t *Txn) Log(kind changelog.Type, f fid.FID) {
 // Precondition: Logs(changelog.Close).
 func (t *Txn) LogClose(f fid.FID, uid, gid uint32) {
 	r := t.newRecord(changelog.Close, f)
-	r.Flags, r.UID, r.GID = 0, uid, gid
+	r.Flags = 0
+	r.UID = uid
+	r.GID = gid
 	t.NS.Changelog.Append(t.Tx, t.Env, &r)
 }
 
@@ -85,10 +91,18 @@ func (t *Txn) logRename(r *Rename) {
 				c.Flags |= changelog.LastLink
 			}
 		}
-		c.Source, c.SourceParent, c.SourceName, c.Parent, c.Name = r.Moved.FID, r.From, r.FromName, r.To, r.ToName
+		c.Source = r.Moved.FID
+		c.SourceParent = r.From
+		c.SourceName = r.FromName
+		c.Parent = r.To
+		c.Name = r.ToName
 		t.NS.Changelog.Append(t.Tx, t.Env, &c)
 		if r.Exchange() {
-			c.Source, c.SourceParent, c.SourceName, c.Parent, c.Name = r.Other.FID, r.To, r.ToName, r.From, r.FromName
+			c.Source = r.Other.FID
+			c.SourceParent = r.To
+			c.SourceName = r.ToName
+			c.Parent = r.From
+			c.Name = r.FromName
 			t.NS.Changelog.Append(t.Tx, t.Env, &c)
 		}
 	}

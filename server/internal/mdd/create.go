@@ -22,7 +22,10 @@ type CreateArgs struct {
 
 // BlankInode returns an inode that root owns, with the link count of one name and all times set to now.
 func BlankInode(f fid.FID, mode uint32, now attr.Time) (n record.Inode) {
-	n.FID, n.Mode, n.Nlink, n.SizeValid = f, mode, 1, true
+	n.FID = f
+	n.Mode = mode
+	n.Nlink = 1
+	n.SizeValid = true
 	setAllTimes(&n.Attr, now)
 	if n.IsDir() {
 		n.Nlink, n.Size = 2, record.DirSize(0)

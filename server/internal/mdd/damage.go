@@ -102,7 +102,8 @@ func (lostError) Unwrap() error { return store.ErrDamaged }
 func (t *Txn) GetChild(dir fid.FID, d *record.Dirent, n *record.Inode) error {
 	err := t.Get(d.Child, n)
 	if IsGone(err) && t.LeadsTo(dir, d.Name, d.Child) { // An inode goes in the transaction of its last name, and never comes back.
-		err, n.State = fmt.Errorf("mdt: %v: %w", d.Child, ErrLost), 0
+		err = fmt.Errorf("mdt: %v: %w", d.Child, ErrLost)
+		n.State = 0
 	}
 	if err != nil && IsDamaged(err) && d.Cookie >= record.FirstCookie {
 		t.NS.Losses.Note(Loss{FID: d.Child, At: record.Link{Dir: dir, Name: d.Name}, Err: err})
@@ -113,7 +114,12 @@ func (t *Txn) GetChild(dir fid.FID, d *record.Dirent, n *record.Inode) error {
 // StandIn returns what takes the place of the unreadable inode that entry d of dir leads to. It permits nothing, and belongs to the
 // directory's owner, so that a sticky directory lets only that owner and root remove it.
 func StandIn(dir *record.Inode, d *record.Dirent) (n record.Inode) {
-	n.FID, n.Mode, n.UID, n.GID, n.Nlink, n.SizeValid = d.Child, uint32(d.Kind)<<12, dir.UID, dir.GID, 1, true
+	n.FID = d.Child
+	n.Mode = uint32(d.Kind) << 12
+	n.UID = dir.UID
+	n.GID = dir.GID
+	n.Nlink = 1
+	n.SizeValid = true
 	n.Unread = true
 	return n
 }
@@ -140,7 +146,8 @@ func (t *Txn) GetVictim(dir *record.Inode, d *record.Dirent, n *record.Inode) er
 // GetNames is Get for a caller that needs only the parent links. Of an inode that cannot be read, n has the name that is known.
 func (t *Txn) GetNames(f fid.FID, n *record.Inode) error {
 	err := t.Get(f, n)
-	if err == nil || IsDamaged(err) && n.State&record.StateLost != 0 {
+	isMarkedLost := IsDamaged(err) && n.State&record.StateLost != 0
+	if err == nil || isMarkedLost {
 		return nil
 	}
 	at, known := t.NS.Losses.name(f)

@@ -53,7 +53,8 @@ func (t *Txn) ReadAt(f fid.FID, d *record.Data, b []byte, offset int) error {
 		}
 		part := b[:min(len(b), record.PieceStart(piece+1)-offset)]
 		clear(part[copy(part, v[min(len(v), offset-record.PieceStart(piece)):]):])
-		b, offset = b[len(part):], offset+len(part)
+		b = b[len(part):]
+		offset = offset + len(part)
 	}
 	return nil
 }

@@ -126,9 +126,13 @@ func (b *Batch) add(d *record.Dirent) bool {
 // BatchSize are all that can be read: Complete tells whether others are lost. With an error come the entries before it.
 func (t *Txn) ReadDir(b *Batch, dir fid.FID, from, to uint64) ([]record.Dirent, error) {
 	if b.fn == nil {
-		b.fn, b.names = b.visit, make([]byte, 0, BatchSize*attr.NameMax)
+		b.fn = b.visit
+		b.names = make([]byte, 0, BatchSize*attr.NameMax)
 	}
-	b.entries, b.names, b.err, b.gaps = b.entries[:0], b.names[:0], nil, false
+	b.entries = b.entries[:0]
+	b.names = b.names[:0]
+	b.err = nil
+	b.gaps = false
 	err := t.reader(dir).Scan(t.Env, t.NS.Tables.Dirent, t.entryKey(dir, from), t.entryKey(dir, to), b.fn)
 	if err = cmp.Or(err, b.err); errors.Is(err, store.ErrDamaged) {
 		return t.readAround(b, dir, from, to)
@@ -147,7 +151,8 @@ func (t *Txn) InsertEntry(dir fid.FID, d record.Dirent, s *Slot) error {
 		s.first.Run = true
 		t.PutEntryAsIs(dir, &s.first)
 	}
-	d.Cookie, d.Run = s.Cookie, s.run
+	d.Cookie = s.Cookie
+	d.Run = s.run
 	t.PutEntry(dir, &d)
 	return nil
 }

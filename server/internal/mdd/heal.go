@@ -35,7 +35,7 @@ func (t *Txn) SetLayout(n *record.Inode, encoded []byte) {
 	}
 	if layout.IsMirrored(encoded) {
 		l := &t.healed
-		c.Queued = layout.IsUnsettled(encoded) || l.Decode(encoded) == nil && (record.NeedsHealing(l) || had == record.HealCompare && l.HasCopies())
+		c.Queued = layout.IsUnsettled(encoded) || (l.Decode(encoded) == nil && (record.NeedsHealing(l) || (had == record.HealCompare && l.HasCopies())))
 	}
 	switch {
 	case c.Queued && had == 0:
@@ -105,7 +105,9 @@ func (t *Txn) AdoptMirror(n, from *record.Inode, l *layout.Layout) error {
 	t.Retention.Strip(n)
 	t.SetLayout(n, t.EncodeLayout(l))
 	t.ChownObjects(n, l)
-	n.Size, n.Blocks, n.SizeValid = from.Size, from.Blocks, from.SizeValid && n.SizeValid
+	n.Size = from.Size
+	n.Blocks = from.Blocks
+	n.SizeValid = from.SizeValid && n.SizeValid
 	n.State |= record.StateWritten
 	t.Touch(n)
 	if d := from.Data(); d.Version != 0 {

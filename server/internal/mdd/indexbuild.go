@@ -28,7 +28,10 @@ func (x *Index) Build(ctx context.Context) error {
 		if present && next == nil {
 			return nil
 		}
-		err := cmp.Or(ctx.Err(), x.kv.Throttle(ctx, false))
+		err := ctx.Err()
+		if err == nil {
+			err = x.kv.Throttle(ctx, false)
+		}
 		if err == nil && present {
 			err = b.extend(next)
 		} else if err == nil {
@@ -66,7 +69,10 @@ func (b *indexBuilder) begin(ctx context.Context) error {
 func (b *indexBuilder) empty(ctx context.Context, table store.Table) (damage error) {
 	kv := b.x.kv
 	for from := []byte{}; from != nil; {
-		if err := cmp.Or(ctx.Err(), kv.Throttle(ctx, true)); err != nil {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := kv.Throttle(ctx, true); err != nil {
 			return err
 		}
 		b.e.Reset()

@@ -46,7 +46,9 @@ func (t *Txn) GetUngated(f fid.FID, n *record.Inode) error {
 	switch {
 	case err == nil:
 		if err = n.Decode(f, v); err == nil && (n.State&record.StateLost == 0 || t.Repairing) {
-			if n.InTrash() && t.Viewer != nil && !t.Viewer.SeesTrashed(f) || n.IsKeeper() && !t.SeesKeepers && !t.Repairing {
+			hiddenInTrash := n.InTrash() && t.Viewer != nil && !t.Viewer.SeesTrashed(f)
+			hiddenKeeper := n.IsKeeper() && !t.SeesKeepers && !t.Repairing
+			if hiddenInTrash || hiddenKeeper {
 				return status.Stale
 			}
 			return nil

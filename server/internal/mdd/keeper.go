@@ -26,7 +26,9 @@ type Retention struct {
 }
 
 func (r *Retention) reset() {
-	r.dying, r.swapped, r.stripped = r.dying[:0], r.swapped[:0], r.stripped[:0]
+	r.dying = r.dying[:0]
+	r.swapped = r.swapped[:0]
+	r.stripped = r.stripped[:0]
 	r.retired = r.retired[:0]
 }
 
@@ -206,7 +208,7 @@ func (r *Retention) IsNeeded(list *history.List, n *record.Inode) bool {
 		switch err := r.holderIn(s, n.DataID()); {
 		case errors.Is(err, store.ErrNotFound):
 			return list.Damaged
-		case err != nil || r.past.Nlink > 0 && hasData(&r.past, &r.layout):
+		case err != nil || (r.past.Nlink > 0 && hasData(&r.past, &r.layout)):
 			return true
 		}
 	}

@@ -153,8 +153,14 @@ func (ns *Namespace) NewTxn() *Txn {
 
 // Bind readies t, which may be the zero value, to read ns with the memory of e.
 func (t *Txn) Bind(ns *Namespace, e *env.Env) {
-	t.Viewer, t.Gate, t.compound.KV = nil, nil, nil
-	t.NS, t.Env, t.Tx, t.Died, t.Rewritten = ns, e, nil, t.Died[:0], t.Rewritten[:0]
+	t.Viewer = nil
+	t.Gate = nil
+	t.compound.KV = nil
+	t.NS = ns
+	t.Env = e
+	t.Tx = nil
+	t.Died = t.Died[:0]
+	t.Rewritten = t.Rewritten[:0]
 	t.Charges.ns = ns
 	t.Charges.e = e
 	t.Charges.tx = nil
@@ -168,7 +174,10 @@ func (t *Txn) Begin(by Origin) {
 	t.Abort()
 	t.compound.KV = nil
 	t.Origin, t.Tx, t.trashed = by, t.NS.KV.Begin(t.Env), t.trashed[:0]
-	t.Died, t.Removed, t.Rewritten, t.layouts = t.Died[:0], t.Removed[:0], t.Rewritten[:0], t.layouts[:0]
+	t.Died = t.Died[:0]
+	t.Removed = t.Removed[:0]
+	t.Rewritten = t.Rewritten[:0]
+	t.layouts = t.layouts[:0]
 	t.Altered = t.Altered[:0]
 	t.Cookie = 0
 	t.Indexed.reset()

@@ -31,7 +31,8 @@ func (s *Losses) Searched(d *store.Damage) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.searched, func(was store.Damage) bool {
-		return was.Cause == d.Cause && was.Covers(d.From) && (was.To == nil || d.To != nil && bytes.Compare(d.To, was.To) <= 0)
+		endsWithin := d.To != nil && bytes.Compare(d.To, was.To) <= 0
+		return was.Cause == d.Cause && was.Covers(d.From) && (was.To == nil || endsWithin)
 	})
 }
 
@@ -71,7 +72,9 @@ func (t *Txn) Complete(dir fid.FID) error {
 
 // readAround is ReadDir for a range with damage.
 func (t *Txn) readAround(b *Batch, dir fid.FID, from, to uint64) ([]record.Dirent, error) {
-	b.entries, b.names, b.err = b.entries[:0], b.names[:0], nil
+	b.entries = b.entries[:0]
+	b.names = b.names[:0]
+	b.err = nil
 	err := t.NS.ScanEntries(t.entryKey(dir, from), t.entryKey(dir, to), func(_ []byte, d *record.Dirent) bool { return b.add(d) },
 		func(d *store.Damage) bool {
 			b.gaps = true
@@ -184,7 +187,8 @@ func (s *search) relink(child fid.FID, l record.Link) error {
 	t.Env.Reset()
 	first, present, others := t.NS.Key.Hash(l.Name).Cookie(0), false, false
 	err := t.NS.ScanEntries(t.entryKey(l.Dir, first), t.entryKey(l.Dir, first+record.Ordinals), func(_ []byte, d *record.Dirent) bool {
-		present, others = bytes.Equal(d.Name, l.Name), true
+		present = bytes.Equal(d.Name, l.Name)
+		others = true
 		return !present
 	}, func(*store.Damage) bool { return true })
 	if err != nil || present {
@@ -196,7 +200,7 @@ func (s *search) relink(child fid.FID, l record.Link) error {
 		if IsDamaged(err) {
 			break
 		}
-		if cookie == first && !d.Run || cookie == first+record.Ordinals-1 {
+		if (cookie == first && !d.Run) || cookie == first+record.Ordinals-1 {
 			return nil // No lookup would get to a later key.
 		}
 	}
@@ -205,7 +209,8 @@ func (s *search) relink(child fid.FID, l record.Link) error {
 		return nil
 	}
 	d := n.Entry(l.Name)
-	d.Cookie, d.Run = cookie, others && cookie == first
+	d.Cookie = cookie
+	d.Run = others && cookie == first
 	t.Begin(Origin{})
 	t.PutEntryAsIs(l.Dir, &d)
 	s.relinked++

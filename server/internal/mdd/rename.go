@@ -44,7 +44,8 @@ func (r *Rename) Exchange() bool { return r.Flags&RenameExchange != 0 }
 
 // MovesDir reports whether a directory gets another name.
 func (r *Rename) MovesDir() bool {
-	return r.Moved.IsDir() || r.Exchange() && r.HasTarget && r.Other.IsDir()
+	swapsDirectory := r.Exchange() && r.HasTarget && r.Other.IsDir()
+	return r.Moved.IsDir() || swapsDirectory
 }
 
 // SameInode reports whether both names lead to one inode. Such a rename succeeds and changes nothing.
@@ -151,8 +152,9 @@ func (r *Rename) Check(c *attr.Cred) (err error) {
 			return err
 		}
 	}
-	if to.Flags&attr.FlagProjInh != 0 && to.ProjID != source.ProjID ||
-		r.Exchange() && from.Flags&attr.FlagProjInh != 0 && from.ProjID != target.ProjID {
+	sourceIsForeign := to.Flags&attr.FlagProjInh != 0 && to.ProjID != source.ProjID
+	targetIsForeign := r.Exchange() && from.Flags&attr.FlagProjInh != 0 && from.ProjID != target.ProjID
+	if sourceIsForeign || targetIsForeign {
 		return status.CrossDevice
 	}
 	if r.HasTarget && !r.Exchange() && target.IsDir() && target.Entries > 0 {
@@ -192,8 +194,10 @@ func (t *Txn) moveName(r *Rename, open bool) error {
 	entry := record.Dirent{Kind: r.Source.Kind, Child: source.FID, Name: r.ToName}
 	links, entries := source.DirLinks(), int64(1)
 	if r.HasTarget {
-		entry.Cookie, entry.Run = r.Target.Cookie, r.Target.Run
-		links, entries = links-target.DirLinks(), 0
+		entry.Cookie = r.Target.Cookie
+		entry.Run = r.Target.Run
+		links = links - target.DirLinks()
+		entries = 0
 		if err := t.dropName(to, target, r.ToName, open); err != nil {
 			return err
 		}

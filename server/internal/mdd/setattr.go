@@ -36,8 +36,10 @@ func checkSize(n *record.Inode, size uint64, l *layout.Layout) error {
 // only noted: the client cuts the objects.
 // Precondition: MaySetAttr has allowed it.
 func (t *Txn) SetAttr(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
-	owns := n.UID != a.UID && valid.Has(attr.ValidUID) || n.GID != a.GID && valid.Has(attr.ValidGID) ||
-		n.ProjID != a.ProjID && valid.Has(attr.ValidProjID)
+	newUser := n.UID != a.UID && valid.Has(attr.ValidUID)
+	newGroup := n.GID != a.GID && valid.Has(attr.ValidGID)
+	newProject := n.ProjID != a.ProjID && valid.Has(attr.ValidProjID)
+	owns := newUser || newGroup || newProject
 	was := t.Charges.Accounts(n)
 	if valid.Any(attr.ValidUID | attr.ValidGID) {
 		t.chownKills(n)
@@ -131,7 +133,8 @@ func (t *Txn) setTimes(n *record.Inode, a *attr.Attr, valid attr.Valid) {
 
 // truncate sets the size that the client is going to cut the objects to. The size is not valid until the client reports.
 func (t *Txn) truncate(n *record.Inode, size uint64) {
-	n.Size, n.SizeValid = size, false
+	n.Size = size
+	n.SizeValid = false
 	n.SetattrGen++
 	n.State |= record.StateWritten
 	n.State &^= record.StateMtimeSet

@@ -46,7 +46,7 @@ type WriterState struct {
 func (t *Txn) reportTimes(n *record.Inode, r *SizeReport) {
 	follows, chosen := r.SetattrGen == n.SetattrGen, n.Mtime != n.Ctime
 	if r.Valid.Has(attr.ValidMtime) && (follows || !chosen || t.writtenLater(n, r)) {
-		if chosen && n.State&record.StateMtimeSet != 0 || n.Mtime.Compare(r.Mtime) < 0 {
+		if (chosen && n.State&record.StateMtimeSet != 0) || n.Mtime.Compare(r.Mtime) < 0 {
 			n.Mtime = r.Mtime
 			n.State &^= record.StateMtimeSet
 		}
@@ -63,7 +63,8 @@ func (t *Txn) writtenLater(n *record.Inode, r *SizeReport) bool {
 		return false
 	}
 	written := time.Unix(r.Received.Sec, int64(r.Received.Nsec)).Add(-time.Duration(r.MtimeAgeNs))
-	return n.Mtime == asOf || r.MtimeAgeNs > 0 && attr.TimeOf(written).Compare(asOf) > 0
+	ageConfirms := r.MtimeAgeNs > 0 && attr.TimeOf(written).Compare(asOf) > 0
+	return n.Mtime == asOf || ageConfirms
 }
 
 // ApplyAtime moves n's access time to that of a report, and reports whether it has changed. Reports come in any order, so it goes back only from
@@ -92,7 +93,9 @@ func (t *Txn) ApplyReport(n *record.Inode, r *SizeReport, st WriterState) (chang
 	}
 	switch {
 	case st.Last && n.AllOnMDT(&t.tmpl): // The MDT has all the bytes, whoever wrote them.
-		n.Size, n.Blocks, n.SizeValid = uint64(n.Data().Size), 0, true
+		n.Size = uint64(n.Data().Size)
+		n.Blocks = 0
+		n.SizeValid = true
 	case r.Valid == 0 && r.BlocksAt != 0: // A recount.
 		n.SizeValid = n.SizeValid && r.Blocks == n.Blocks
 	case !r.Valid.Has(attr.ValidSize) || r.Size > attr.SizeMax:
@@ -106,7 +109,8 @@ func (t *Txn) ApplyReport(n *record.Inode, r *SizeReport, st WriterState) (chang
 		}
 		n.SizeValid = st.Last && st.SizeComplete
 	case !n.SizeValid:
-		n.Size, n.Blocks = r.Size, r.Blocks
+		n.Size = r.Size
+		n.Blocks = r.Blocks
 		n.SizeValid = st.Last && st.SizeComplete
 	case r.Size != n.Size, r.Blocks != n.Blocks:
 		// A writer that this target does not know: its open was lost with a crash. What it wrote is on the OSTs, so they

@@ -25,7 +25,8 @@ type TrashViewer interface {
 // dropName is DropLink by way of the trash, if the transaction asks for that.
 func (t *Txn) dropName(dir, n *record.Inode, name []byte, open bool) error {
 	l := record.Link{Dir: dir.FID, Name: name}
-	if !t.ToTrash || n.Unread || n.State&record.StateLost != 0 || n.IsFile() && bytes.HasPrefix(name, []byte(virtual.MigratePrefix)) {
+	isMigrationFile := n.IsFile() && bytes.HasPrefix(name, []byte(virtual.MigratePrefix))
+	if !t.ToTrash || n.Unread || n.State&record.StateLost != 0 || isMigrationFile {
 		return t.DropLink(n, l, open)
 	}
 	e := record.Trashed{FID: n.FID, RemovedNs: max(t.Now.Sec*1e9+int64(t.Now.Nsec), 1), At: l, Link: !n.IsDir() && n.Nlink > 1,
@@ -132,7 +133,8 @@ func keeps(e *record.Trashed, n *record.Inode) bool {
 
 // Restorable reports whether entry e can give its inode n a name. The other names of a file stay in the table when the file is purged.
 func Restorable(e *record.Trashed, n *record.Inode) bool {
-	return keeps(e, n) || e.Link && !n.IsOrphan() && !n.IsDir()
+	isLiveLink := e.Link && !n.IsOrphan() && !n.IsDir()
+	return keeps(e, n) || isLiveLink
 }
 
 // PurgeTrashed removes an entry that GetTrashed has returned. The inode that it keeps is destroyed, or becomes an orphan if it is open.
@@ -189,8 +191,10 @@ func (t *Txn) Restore(dir, n *record.Inode, e *record.Trashed, name []byte, s *S
 	last := n.Trashed()
 	t.Untrash(n)
 	if e.Link { // Its last name stays in the trash, as one of several.
-		last.Link, last.Bytes = true, 0
-		last.OSTBytes, last.MDTBytes = 0, 0
+		last.Link = true
+		last.Bytes = 0
+		last.OSTBytes = 0
+		last.MDTBytes = 0
 		t.PutTrashed(&last)
 	}
 	l := record.Link{Dir: dir.FID, Name: name}

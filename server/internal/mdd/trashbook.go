@@ -54,7 +54,8 @@ func TrashUsageOf(e *record.Trashed) TrashUsage {
 		u.Files = 1
 	}
 	if e.Extended {
-		u.OSTBytes, u.MDTBytes = int64(e.OSTBytes), int64(e.MDTBytes)
+		u.OSTBytes = int64(e.OSTBytes)
+		u.MDTBytes = int64(e.MDTBytes)
 	}
 	return u
 }

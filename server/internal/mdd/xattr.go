@@ -133,7 +133,8 @@ func (t *Txn) SetXattr(n *record.Inode, k posix.XattrClass, name, value []byte, 
 		n.DefaultACL = a
 		return nil
 	}
-	n.ACL, n.HasACL = nil, false
+	n.ACL = nil
+	n.HasACL = false
 	if a == nil {
 		return nil
 	}
@@ -143,7 +144,8 @@ func (t *Txn) SetXattr(n *record.Inode, k posix.XattrClass, name, value []byte, 
 		n.Mode &^= attr.SetGID
 	}
 	if !minimal { // An ACL that the mode can express becomes the mode alone.
-		n.ACL, n.HasACL = a, true
+		n.ACL = a
+		n.HasACL = true
 	}
 	return nil
 }

@@ -246,13 +246,15 @@ func (c *checksums) nextSegment(e *env.Env, ob *Object, ext extent.Extent, orDat
 	if orData {
 		at, err := ob.file.SeekData(int64(ext.Start))
 		if IsDiskFault(err) && ext.Start < ob.Size() { // A read will find out more.
-			at, err = int64(ext.Start), nil
+			at = int64(ext.Start)
+			err = nil
 		}
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return 0, false, fmt.Errorf("ost: seek in object %v: %w", ob.id, err)
 		}
 		if err == nil && uint64(at) < ext.End {
-			index, ok = uint64(at)/segmentBytes, true
+			index = uint64(at) / segmentBytes
+			ok = true
 			ext.End = index * segmentBytes
 		}
 	}

@@ -145,7 +145,8 @@ func (s *Scrubber) nextObject(from fid.ObjectID) (id fid.ObjectID, found bool, e
 	keys := store.Range{Table: TableObjects, From: from.AppendKey(nil)}
 	err = store.ScanReadable(s.tables.dev, env.New(), keys, func(k, _ []byte) bool {
 		if next, ok := ParseObjectKey(k); ok && (!found || next.Compare(id) < 0) {
-			id, found = next, true
+			id = next
+			found = true
 		}
 		return !found
 	}, func(d *store.Damage) bool {

@@ -114,7 +114,8 @@ func (l *Log) Bytes() (all, newest int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range l.segments {
-		all, newest = all+s.size, s.size
+		all = all + s.size
+		newest = s.size
 	}
 	return all, newest
 }
@@ -187,7 +188,8 @@ func (p place) read(index uint64) (*pb.Entry, error) {
 func (l *Log) enterLocked(e *pb.Entry, p place) {
 	index := e.GetIndex()
 	if index <= l.lastLocked() {
-		l.recent, l.recentBytes = nil, 0
+		l.recent = nil
+		l.recentBytes = 0
 	}
 	l.base = min(l.base, index) // Only Open meets an entry that replaced one of a segment that has been removed since.
 	l.places = append(l.places[:index-l.base], p)

@@ -109,7 +109,8 @@ func (l *Log) loadFrames(s *segment, b []byte) error {
 			if !ok || !l.loadRecord(kind, body, place{segment: s, offset: uint32(s.size), size: uint32(size)}) {
 				return fmt.Errorf("the record at offset %d does not fit those before it", s.size)
 			}
-			records, s.size = records[size:], s.size+int64(size)
+			records = records[size:]
+			s.size = s.size + int64(size)
 			if kind == recordHardState { // It is the last record of its frame.
 				l.position = s.position()
 			}

@@ -85,7 +85,8 @@ func (l *Log) Save(hard *pb.HardState, entries []*pb.Entry) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.saved, s.size = l.hard, s.size+int64(len(b))
+	l.saved = l.hard
+	s.size = s.size + int64(len(b))
 	l.position = s.position()
 	for i, e := range entries {
 		l.enterLocked(e, places[i])
@@ -159,7 +160,8 @@ func (l *Log) begin(checkpoint *pb.Snapshot, kind byte, previous *pb.Entry) erro
 	rand.Read(s.salt[:])
 	hard := &pb.HardState{Term: l.hard.Term, Vote: l.hard.Vote, Commit: new(max(l.hard.GetCommit(), at.GetIndex()))}
 	if at.GetTerm() > hard.GetTerm() {
-		hard.Term, hard.Vote = at.Term, nil
+		hard.Term = at.Term
+		hard.Vote = nil
 	}
 	b := appendRecord(beginFrame(nil, s.salt), kind, previous)
 	if len(l.note) > 0 {

@@ -139,7 +139,8 @@ func oddRecords(own, theirs boltdev.Slice) (map[string]string, error) {
 	values, odd, keys := map[string]string{}, map[string]string{}, store.Damage{From: theirs.From, To: theirs.To}
 	err := own.Records.Each(func(_ string, key, value []byte) error {
 		if keys.Covers(key) {
-			values[string(key)], odd[string(key)] = string(value), "no record"
+			values[string(key)] = string(value)
+			odd[string(key)] = "no record"
 		}
 		return nil
 	})

@@ -104,7 +104,8 @@ func dial(ctx context.Context, o *Options, addresses []string, envelope request)
 			continue
 		}
 		c = newConn(ctx, nc)
-		c.envelope, c.patience = envelope, silentTicks*o.tick
+		c.envelope = envelope
+		c.patience = silentTicks * o.tick
 		if err = c.call(verbHello, nil, nil); err == nil {
 			c.patience = callTime
 			return c, address, nil

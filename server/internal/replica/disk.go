@@ -99,7 +99,8 @@ func (o *Options) reserveBytes() int64 { return o.segmentBytes / 2 }
 func (n *node) setBusy(busy bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.disk.busy, n.disk.ticks = busy, 0
+	n.disk.busy = busy
+	n.disk.ticks = 0
 }
 
 // writeQueue writes all that waits with one flush, and then sends the replies that depend on it.

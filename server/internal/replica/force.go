@@ -157,10 +157,10 @@ func (g *Group) checkForce() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	usable := func(m member) bool {
-		return n.hearsLocked(m) && (m.ID != n.id && !n.reportLocked(m.ID).Unusable || n.reportLocked(m.ID).Rebuild == "")
+		return n.hearsLocked(m) && ((m.ID != n.id && !n.reportLocked(m.ID).Unusable) || n.reportLocked(m.ID).Rebuild == "")
 	}
-	if n.hearsLocked(member{ID: n.lead}) && n.reportLocked(n.lead).Serving && n.lead != n.id || n.state.majority(n.hearsLocked) &&
-		(n.state.find(usable).ID != 0 || !n.own.Unusable) {
+	anotherServes := n.hearsLocked(member{ID: n.lead}) && n.reportLocked(n.lead).Serving && n.lead != n.id
+	if anotherServes || (n.state.majority(n.hearsLocked) && (n.state.find(usable).ID != 0 || !n.own.Unusable)) {
 		return status.Errorf(status.Busy, "the group has a majority, and needs no force: take lost replicas out with lctl replica_remove")
 	}
 	return nil
@@ -169,7 +169,10 @@ func (g *Group) checkForce() error {
 // force carries out an order. Its own error ends the replica.
 func (g *Group) force(o order) (err error) {
 	id, n := g.identity(), g.node.Load()
-	refusal := cmp.Or(g.checkForce(), g.tables.open(id))
+	refusal := g.checkForce()
+	if err := g.tables.open(id); err != nil && refusal == nil {
+		refusal = err
+	}
 	whole := n != nil && g.tables.catchUp(context.Background(), n, n.view().state) // A rebuild may have left the tables behind the log.
 	dev := g.tables.device()
 	if refusal == nil && dev == nil {
@@ -204,8 +207,10 @@ func (g *Group) force(o order) (err error) {
 		}
 		return g.startNode(n.log, true)
 	}
-	s.Transno, id.LogLost = dev.Last(), false
-	id.Forked, id.Cause = false, ""
+	s.Transno = dev.Last()
+	id.LogLost = false
+	id.Forked = false
+	id.Cause = ""
 	g.tables.applied.Store(0)
 	if g.contradicted() {
 		g.setOffline(nil)
@@ -216,8 +221,11 @@ func (g *Group) force(o order) (err error) {
 // forced is the state of a survivor whose tables have a transno.
 func (s state) forced(survivor member, transno store.Transno, since time.Time) state {
 	s.Forced++
-	s.Members, s.Changed, s.NextID = []member{survivor}, s.Index, s.Forced<<32|s.NextID&(1<<32-1)
+	s.Members = []member{survivor}
+	s.Changed = s.Index
+	s.NextID = s.Forced<<32 | s.NextID&(1<<32-1)
 	s.Starts = max(s.Starts, uint64(transno)>>store.CountBits) + forceStarts
-	s.LostSince, s.Released = cmp.Or(s.LostSince, since.UTC()), "an administrator forced it"
+	s.LostSince = cmp.Or(s.LostSince, since.UTC())
+	s.Released = "an administrator forced it"
 	return s
 }

@@ -40,7 +40,8 @@ func (g *Group) Join(ctx context.Context, name string, named bool) (err error) {
 			err = last
 		}
 		// The leader takes some time to notice that the member which this one replaces is dead.
-		final := status.Of(err) == status.Refused || status.Of(err) == status.Busy && time.Since(began) > silentTicks*g.o.tick
+		staysBusy := status.Of(err) == status.Busy && time.Since(began) > silentTicks*g.o.tick
+		final := status.Of(err) == status.Refused || staysBusy
 		if final || !sleep(ctx, renewTicks*g.o.tick) {
 			_ = os.Remove(g.dir) // only if it is empty
 			return fmt.Errorf("joining the replicas: %w", err)
@@ -63,7 +64,8 @@ func (g *Group) formerMDT() (string, error) {
 		}
 		return "", boltdev.Check(o)
 	}
-	o.ReadOnly, o.Stats = true, nil
+	o.ReadOnly = true
+	o.Stats = nil
 	dev, err := boltdev.Open(o)
 	if err != nil {
 		return "", fmt.Errorf("a new replica needs an empty directory: %w", err)
@@ -116,7 +118,8 @@ func (g *Group) begin(in admission) error {
 	if err != nil {
 		return err
 	}
-	in.Identity.Members, in.Identity.Forced = in.State.Members, in.State.Forced
+	in.Identity.Members = in.State.Members
+	in.Identity.Forced = in.State.Forced
 	if err := g.setIdentity(func(id *identity) { *id = in.Identity }); err != nil {
 		return errors.Join(err, log.Close())
 	}
@@ -258,7 +261,10 @@ func (g *Group) found(f Foundation, via string) (_ *Tenure, err error) {
 	if err := t.n.await(g.ctx, func() bool { t.l = t.n.leading; return t.l != nil }); err != nil {
 		return nil, err
 	}
-	g.tables.update(func() { g.tables.dev, g.tables.usable = f.Device, true })
+	g.tables.update(func() {
+		g.tables.dev = f.Device
+		g.tables.usable = true
+	})
 	g.o.Log.Info("this MDS is now the leader of a group of replicas")
 	return t, nil
 }

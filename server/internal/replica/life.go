@@ -353,6 +353,8 @@ func (g *Group) identityAtRestart(replace bool) (identity, error) {
 	case boltdev.IsDataDir(dir):
 		return id, status.Errorf(status.NotEmpty, "%s holds another target: give an empty directory", dir)
 	}
-	was.LogLost, was.Forked, was.Cause = true, false, reasonNew
+	was.LogLost = true
+	was.Forked = false
+	was.Cause = reasonNew
 	return was, nil
 }

@@ -131,7 +131,8 @@ type application struct {
 
 // replaces reports whether the applicant is a member's host, come back without its log.
 func (a *application) replaces(m member) bool {
-	return a.Named && m.Name == a.Name || m.Addresses[0] == a.Addresses[0] || sameAddresses(m.Addresses, a.Addresses)
+	sameName := a.Named && m.Name == a.Name
+	return sameName || m.Addresses[0] == a.Addresses[0] || sameAddresses(m.Addresses, a.Addresses)
 }
 
 // admit adds an applicant as a learner, in the place of the members that it replaces.

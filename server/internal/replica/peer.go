@@ -91,7 +91,8 @@ func (n *node) meetLocked(id memberID, addresses []string) *peer {
 		p = &peer{id: id, end: cancel}
 		n.peers[id] = p
 		for _, s := range []*stream{&p.control, &p.data} {
-			s.queue, s.kick = make(chan outgoing, 2*inFlightMessages), make(chan struct{}, 1)
+			s.queue = make(chan outgoing, 2*inFlightMessages)
+			s.kick = make(chan struct{}, 1)
 			n.wait.Go(func() { n.keepStream(ctx, p, s) })
 		}
 	}
@@ -240,7 +241,7 @@ func (n *node) checkSender(q *request) error {
 			return errOutdated // Its host is a member under a later number.
 		}
 		return ErrRemoved
-	case q.Forced > v.Forced || q.To != n.id || q.From == n.id || q.From < v.NextID && v.member(q.From).ID == 0:
+	case q.Forced > v.Forced || q.To != n.id || q.From == n.id || (q.From < v.NextID && v.member(q.From).ID == 0):
 		return status.Errorf(status.WrongTarget, "another replica answers there")
 	}
 	if err := v.checkFormat(q.Format); err != nil {
@@ -264,7 +265,8 @@ func (n *node) serveStream(c *conn, q *request) {
 			if p.incarnation != q.Incarnation {
 				n.loseLocked(p, true)
 			}
-			p.claimed, p.incarnation = addresses, q.Incarnation
+			p.claimed = addresses
+			p.incarnation = q.Incarnation
 			seen = n.witnessed[p.id]
 		})
 	}
@@ -294,7 +296,8 @@ func (n *node) serveStream(c *conn, q *request) {
 
 // loseLocked notes that a peer's reports have ended.
 func (n *node) loseLocked(p *peer, hungUp bool) {
-	p.from, p.hungUp = nil, hungUp
+	p.from = nil
+	p.hungUp = hungUp
 	if n.lead == p.id {
 		_ = n.raft.ForgetLeader() // It cannot fail on a follower.
 	}
@@ -328,7 +331,8 @@ func (n *node) readStream(c *conn, p *peer, incarnation uint64) error {
 			}
 			n.step(func() {
 				p.report, p.heard = r, n.o.Uptime()
-				p.from, p.hungUp = c, false
+				p.from = c
+				p.hungUp = false
 				if p.control.up.Load() {
 					p.bothWays = p.heard
 				}

@@ -98,7 +98,10 @@ func (t *tables) rebuild(ctx context.Context, n *node, from member, id identity)
 	began := time.Now()
 	t.o.Log.Info("catching up: copying the tables", "from", from.Name)
 	t.update(func() { t.usable = false })
-	defer t.update(func() { t.own.CopiedBytes, t.own.CopyBytes = 0, 0 })
+	defer t.update(func() {
+		t.own.CopiedBytes = 0
+		t.own.CopyBytes = 0
+	})
 	if t.abandoned.Load() {
 		return errAbandoned
 	}
@@ -145,13 +148,17 @@ func (t *tables) receiveSlices(ctx context.Context, n *node, from member, r *bol
 			i++
 		}
 		all := max(s.AllBytes, r.Bytes()+1)
-		t.update(func() { t.own.CopiedBytes, t.own.CopyBytes = r.Bytes(), all })
+		t.update(func() {
+			t.own.CopiedBytes = r.Bytes()
+			t.own.CopyBytes = all
+		})
 		if time.Since(told) > progressEvery {
 			told = time.Now()
 			t.o.Log.Info(fmt.Sprintf("catching up: %d %% copied", 100*r.Bytes()/all), "bytes", r.Bytes(), "of_about", all)
 		}
 		if now := n.view().Transno; now != seen {
-			seen, busy = now, time.Now()
+			seen = now
+			busy = time.Now()
 		}
 		if time.Since(busy) < time.Second {
 			sleep(ctx, min(time.Since(began), time.Second))

@@ -61,7 +61,9 @@ func (n *node) reportLocked(id memberID) report {
 		return report{}
 	}
 	r := n.own
-	r.Format, r.Dir, r.Hostname = n.o.format, n.o.absoluteDir, n.o.Hostname
+	r.Format = n.o.format
+	r.Dir = n.o.absoluteDir
+	r.Hostname = n.o.Hostname
 	r.Instance, r.KeyStage = n.o.instance, n.o.keyStage.Load()
 	r.Position, r.ClockNs = n.log.Position(), n.clockLocked(id)
 	r.Disk, r.Flush = n.diskLocked()
@@ -128,11 +130,18 @@ func (n *node) replicasLocked() (all []membership.Replica) {
 		out.Reconnecting = n.isReconnectingLocked(m)
 		if n.hearsLocked(m) {
 			r := n.reportLocked(m.ID)
-			out.Rebuild, out.CopiedBytes, out.CopyBytes, out.Full = r.Rebuild, r.CopiedBytes, r.CopyBytes, r.Full
+			out.Rebuild = r.Rebuild
+			out.CopiedBytes = r.CopiedBytes
+			out.CopyBytes = r.CopyBytes
+			out.Full = r.Full
 			out.Disk, out.FlushMs = r.Disk, r.Flush.Milliseconds()
-			out.Instance, out.KeyStage = r.Instance, r.KeyStage
-			out.Dir, out.Hostname, out.Rejoined = r.Dir, r.Hostname, r.Rejoined
-			out.Opening, out.Stopping = r.Unusable && r.Rebuild == "", r.Stopping
+			out.Instance = r.Instance
+			out.KeyStage = r.KeyStage
+			out.Dir = r.Dir
+			out.Hostname = r.Hostname
+			out.Rejoined = r.Rejoined
+			out.Opening = r.Unusable && r.Rebuild == ""
+			out.Stopping = r.Stopping
 			if r.Applied == 0 && r.Rebuild == "" { // Tables that were just opened, as after the lead, have yet to find their place in the log.
 				out.Lag -= min(out.Lag, r.Committed)
 			}
@@ -183,9 +192,11 @@ func (g *Group) Status() (s membership.Status) {
 		if len(g.o.Addresses) > 0 {
 			own.Address = g.o.Addresses[0]
 		}
-		s.Replicas, s.Serving = []membership.Replica{own}, true
+		s.Replicas = []membership.Replica{own}
+		s.Serving = true
 	case id.Removed:
-		s.Replicas, s.Removed = []membership.Replica{}, true
+		s.Replicas = []membership.Replica{}
+		s.Removed = true
 	}
 	s.Self = id.Name
 	return s

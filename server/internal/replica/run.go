@@ -143,7 +143,10 @@ func (g *Group) tendDirectory(n *node) {
 		if (failed != 0 && failed == v.Changed) || (reflect.DeepEqual(id.Members, v.Members) && id.Forced == v.Forced) {
 			continue
 		}
-		if err := g.setIdentity(func(id *identity) { id.Members, id.Forced = v.Members, v.Forced }); err != nil {
+		if err := g.setIdentity(func(id *identity) {
+			id.Members = v.Members
+			id.Forced = v.Forced
+		}); err != nil {
 			failed = v.Changed
 			g.o.Log.Warn("cannot note the members beside the log", "err", err)
 		}

@@ -102,7 +102,8 @@ func (g *Group) survey(ctx context.Context, addresses []string, holds bool) []su
 			}
 			r := &replies[i]
 			if err := c.call(verbSurvey, q, r); status.Of(err) != status.WrongTarget && r.Process != g.process {
-				r.address, r.unknown = address, err != nil
+				r.address = address
+				r.unknown = err != nil
 			}
 		})
 	}
@@ -151,11 +152,14 @@ func (g *Group) absence() (a membership.Absence) {
 	case g.id.LogLost:
 		a.Kind, a.Reason = membership.Joining, cmp.Or(g.id.Cause, "its log is damaged")
 	case g.DiskHangs():
-		a.Kind, a.Reason = membership.Starting, "its disk hangs"
+		a.Kind = membership.Starting
+		a.Reason = "its disk hangs"
 	default:
-		a.Kind, a.Reason = membership.Starting, "it opens its directory"
+		a.Kind = membership.Starting
+		a.Reason = "it opens its directory"
 	}
-	a.Address, a.Dir = g.o.Addresses[0], g.o.absoluteDir
+	a.Address = g.o.Addresses[0]
+	a.Dir = g.o.absoluteDir
 	return a
 }
 
@@ -173,7 +177,8 @@ func (g *Group) standBy(ctx context.Context) {
 		var leader []string
 		for _, r := range g.survey(ctx, g.knownAddresses(), false) {
 			if r.Status.Leads() && r.Status.Serving {
-				best, leader = &r, []string{r.address}
+				best = &r
+				leader = []string{r.address}
 			} else if r.takesPart() && best == nil {
 				best = &r
 			}

@@ -134,11 +134,14 @@ func (s *state) change(kind pb.ConfChangeType, m member) {
 func (s *state) obey(c command) {
 	switch {
 	case c.Begin != 0:
-		s.Serving, s.Released, s.Starts = c.Begin, "", max(s.Starts, c.Starts)+1
+		s.Serving = c.Begin
+		s.Released = ""
+		s.Starts = max(s.Starts, c.Starts) + 1
 		s.Elections = slices.Concat(s.Elections[max(0, len(s.Elections)+1-electionsKept):], []membership.Election{c.Election})
 		s.ElectionCount++
 	case c.Release != "":
-		s.Serving, s.Released = 0, c.Release
+		s.Serving = 0
+		s.Released = c.Release
 	case c.Noted:
 		s.LostSince = time.Time{}
 	case c.Format != 0:

@@ -77,7 +77,10 @@ func (t *tables) measure(n *node) {
 			}
 		}
 	}
-	t.update(func() { t.own.Full, t.own.stalled = full, stalled })
+	t.update(func() {
+		t.own.Full = full
+		t.own.stalled = stalled
+	})
 }
 
 // unclosed is the device that is open or closing, or nil.
@@ -98,7 +101,8 @@ func (t *tables) working() uint64 {
 
 // reset forgets what was known of closed tables.
 func (t *tables) reset() {
-	t.retryAt, t.lastErr = 0, ""
+	t.retryAt = 0
+	t.lastErr = ""
 	t.update(func() { t.own = report{} })
 }
 

@@ -175,7 +175,8 @@ func (l *Ledger) forgetEntry(entry Entry) {
 func (l *Ledger) forgetLocked(key Key) {
 	if _, known := l.entries[key]; known {
 		delete(l.entries, key)
-		l.unlisted, l.sorted = 0, nil
+		l.unlisted = 0
+		l.sorted = nil
 		l.storeLocked(key, nil)
 	}
 }

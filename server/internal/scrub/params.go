@@ -54,7 +54,8 @@ func (s *Scrubber) Status() Status {
 	v := s.progress()
 	ranges, ledger := s.o.Database.Damaged(), s.o.Target.Ledger()
 	v.DamagedFiles, _ = ledger.Count()
-	v.DamagedRanges, v.Damaged = len(ranges), []Find{}
+	v.DamagedRanges = len(ranges)
+	v.Damaged = []Find{}
 	for i := range ranges[:min(len(ranges), shownEntries)] {
 		v.Damaged = append(v.Damaged, Find{Kind: kindDatabase, Detail: ranges[i].Error()})
 	}
@@ -79,7 +80,9 @@ func (s *Scrubber) progress() Status {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v.Started, v.ReadBytes, v.Last = s.state.Started, s.state.ReadBytes, s.state.Last
+	v.Started = s.state.Started
+	v.ReadBytes = s.state.ReadBytes
+	v.Last = s.state.Last
 	v.TotalBytes = max(v.TotalBytes, v.ReadBytes)
 	v.Percent = min(100*v.ReadBytes/max(v.TotalBytes, 1), 99)
 	switch {

@@ -32,7 +32,9 @@ func (s *Scrubber) recheck(ctx context.Context, asked bool) {
 		return
 	}
 	if load, last := s.o.Load(), uint64(s.o.Database.Last()); len(m.left) == 0 && (load != m.load || last != m.last) {
-		m.left, m.load, m.last = ledger.Entries(), load, last
+		m.left = ledger.Entries()
+		m.load = load
+		m.last = last
 	}
 	for ; len(m.left) > 0 && time.Since(began) < recheckTime && ctx.Err() == nil; m.left = m.left[1:] {
 		if damaged, err := s.o.Target.Recheck(ctx, m.left[0]); err == nil && !damaged {

@@ -184,7 +184,8 @@ func (s *Scrubber) step(ctx context.Context, meter *loadMeter) time.Duration {
 		s.err = err
 		return retryAfter
 	}
-	s.err, s.busy = nil, busy
+	s.err = nil
+	s.busy = busy
 	if s.state.advance(now, next, readBytes, len(s.sources)) {
 		s.passes.Add(1)
 		s.saveLocked()

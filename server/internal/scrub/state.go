@@ -38,13 +38,17 @@ func (s *state) running() bool { return !s.Started.IsZero() && s.Stopped.IsZero(
 func (s *state) start(now time.Time, reset bool) {
 	s.Stopped = (time.Time{})
 	if reset || s.Started.IsZero() {
-		s.Started, s.Source, s.Cursor, s.ReadBytes = now, 0, nil, 0
+		s.Started = now
+		s.Source = 0
+		s.Cursor = nil
+		s.ReadBytes = 0
 	}
 }
 
 // advance takes in the result of a step, and reports whether it has completed the pass.
 func (s *state) advance(now time.Time, next []byte, readBytes int64, sources int) bool {
-	s.Cursor, s.ReadBytes = next, s.ReadBytes+readBytes
+	s.Cursor = next
+	s.ReadBytes = s.ReadBytes + readBytes
 	if next == nil {
 		s.Source++
 	}
@@ -100,7 +104,7 @@ const stateKey = "s"
 // loadState returns the zero state, which starts a pass, if the stored one is absent or damaged.
 func loadState(kv store.KV, table store.Table) (s state, err error) {
 	value, err := kv.Get(env.New(), table, []byte(stateKey))
-	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrDamaged) || err == nil && json.Unmarshal(value, &s) != nil {
+	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrDamaged) || (err == nil && json.Unmarshal(value, &s) != nil) {
 		return state{}, nil
 	}
 	return s, err

@@ -134,7 +134,8 @@ func (d *differ) inode(side int, f fid.FID, n *record.Inode) (bool, error) {
 
 // both reads an inode of both sides, and reports whether it has a name on both.
 func (d *differ) both(f fid.FID) (was, now *record.Inode, there bool, err error) {
-	was, now = new(record.Inode), new(record.Inode)
+	was = new(record.Inode)
+	now = new(record.Inode)
 	if there, err = d.inode(0, f, was); there {
 		there, err = d.inode(1, f, now)
 	}
@@ -152,8 +153,8 @@ func (d *differ) change(c history.Change, position *uint64) (done bool, err erro
 		return true, err
 	}
 	// Without size_valid a file may have had a writer, whose writes leave no trace in the inode.
-	modified := was.Own != now.Own || was.Mtime != now.Mtime || was.Size != now.Size || !was.SizeValid || !now.SizeValid ||
-		now.IsDir() && was.Content != now.Content
+	entriesDiffer := now.IsDir() && was.Content != now.Content
+	modified := was.Own != now.Own || was.Mtime != now.Mtime || was.Size != now.Size || !was.SizeValid || !now.SizeValid || entriesDiffer
 	if modified && (*position == 0 || !now.IsDir()) {
 		if done, err := d.names(was, now, position); !done || err != nil {
 			return false, err

@@ -68,7 +68,10 @@ var errTooMany = status.Errorf(status.NoSpace,
 
 // create makes a snapshot. class is that of the schedule, or empty.
 func (m *Manager) create(ctx context.Context, name, class string) error {
-	if err := cmp.Or(m.mayCreate(name), m.awaitReady(ctx)); err != nil {
+	if err := m.mayCreate(name); err != nil {
+		return err
+	}
+	if err := m.awaitReady(ctx); err != nil {
 		return err
 	}
 	if err := m.turn.Acquire(ctx, 1); err != nil {
@@ -93,7 +96,8 @@ func (m *Manager) create(ctx context.Context, name, class string) error {
 		if errors.Is(err, errReturned) { // Each OST causes only a few of these.
 			continue
 		}
-		if time.Since(began) > createTime && tries > failuresToAbsent || sleep(ctx, attemptPause) != nil {
+		givesUp := time.Since(began) > createTime && tries > failuresToAbsent
+		if givesUp || sleep(ctx, attemptPause) != nil {
 			return status.Errorf(status.Again, "no snapshot was made in %d attempts: %v: see lctl health, and try again", tries, err)
 		}
 	}
@@ -242,7 +246,8 @@ func (a *attempt) cut(ctx context.Context) error {
 	order := m.osts.beginCut()
 	err := a.tellAll(ctx, holdWait, func(o *osp.OSP) *wirepb.SnapshotRequest {
 		q := m.osts.request(order, o.Index())
-		q.Verb, q.Epoch = wirepb.SnapshotRequest_HOLD, uint32(epoch)
+		q.Verb = wirepb.SnapshotRequest_HOLD
+		q.Epoch = uint32(epoch)
 		return q
 	})
 	if err == nil {
@@ -311,7 +316,8 @@ func (a *attempt) tellAll(ctx context.Context, wait time.Duration, request func(
 func (a *attempt) show(unsure map[layout.OSTIndex][]history.UnsureObject) error {
 	m := a.m
 	s := a.snapshot
-	s.Pending, s.Unsure = false, unsure
+	s.Pending = false
+	s.Unsure = unsure
 	m.editing.Lock()
 	defer m.editing.Unlock()
 	err := m.commit(func(tx *store.Tx) {

@@ -154,7 +154,8 @@ func (s *osts) request(o order, ost layout.OSTIndex) *wirepb.SnapshotRequest {
 		case missed && len(snapshot.Unsure[ost]) > room: // With the transno 0 all objects are void, and are repaired.
 			c.Part = wirepb.SnapshotRequest_Cut_MISSED
 		case missed:
-			c.Part, c.Transno = wirepb.SnapshotRequest_Cut_MISSED, transno
+			c.Part = wirepb.SnapshotRequest_Cut_MISSED
+			c.Transno = transno
 			for _, o := range snapshot.Unsure[ost] {
 				c.Unsure = append(c.Unsure, o.ID)
 			}
@@ -212,7 +213,8 @@ func (s *osts) send(ctx context.Context, o *osp.OSP, wait time.Duration, q *wire
 		st.usage[fid.Epoch(epoch)] = reply.Bytes[i]
 	}
 	if q.Verb == wirepb.SnapshotRequest_FOLLOW {
-		st.serial, st.instance = q.Serial, r.Instance
+		st.serial = q.Serial
+		st.instance = r.Instance
 	}
 	if highest := min(fid.Epoch(reply.Highest), fid.MaxEpoch); highest > s.confirmed[o.Index()] {
 		s.confirmed[o.Index()], s.unsaved = highest, true
@@ -279,7 +281,8 @@ func (s *osts) claim(o *osp.OSP) bool {
 	defer s.mu.Unlock()
 	st := s.stateLocked(o)
 	behind := !st.failed && (st.serial != s.order.serial || st.instance != is.Instance)
-	if !is.Up || st.busy || s.cutting || !behind && (st.next.IsZero() || time.Now().Before(st.next)) {
+	nothingDue := !behind && (st.next.IsZero() || time.Now().Before(st.next))
+	if !is.Up || st.busy || s.cutting || nothingDue {
 		return false
 	}
 	st.busy = true
@@ -291,7 +294,9 @@ func (s *osts) follow(o *osp.OSP) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := s.stateLocked(o)
-	st.busy, st.failed, st.next = false, err != nil, time.Time{}
+	st.busy = false
+	st.failed = err != nil
+	st.next = time.Time{}
 	switch {
 	case err != nil:
 		st.next = time.Now().Add(followRetry / 2)

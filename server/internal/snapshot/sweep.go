@@ -81,7 +81,8 @@ func (m *Manager) pace() error {
 func (m *Manager) sweepKeepers() (failure error) {
 	err := m.eachKeeper(func(f fid.FID) {
 		if !m.o.MDT.IsNeeded(f) {
-			failure = cmp.Or(failure, m.o.MDT.EndKeeper(m.life, f))
+			err := m.o.MDT.EndKeeper(m.life, f)
+			failure = cmp.Or(failure, err)
 		}
 	})
 	return errors.Join(failure, err)

@@ -40,10 +40,12 @@ func (t *Trash) DoAs(ctx context.Context, by mdd.Origin, top fid.FID, q *virtual
 		defer t.o.PauseLeases()()
 		restore := restorer{view: v, ops: t.ops, recallDir: t.o.RecallDir, by: by, count: t.restored, result: &r}
 		err = restore.run(ctx, q)
-		err = cmp.Or(err, t.ops.WaitCommitted(ctx)) // What was done before an error is reported too.
+		commitErr := t.ops.WaitCommitted(ctx) // What was done before an error is reported too.
+		err = cmp.Or(err, commitErr)
 	case q.Verb == virtual.TrashEmpty:
 		err = t.empty(ctx, v, q, &r)
-		err = cmp.Or(err, t.ops.WaitCommitted(ctx))
+		commitErr := t.ops.WaitCommitted(ctx)
+		err = cmp.Or(err, commitErr)
 	default:
 		err = status.Errorf(status.NotSupport, "mdt: verb %d of the trash", q.Verb)
 	}

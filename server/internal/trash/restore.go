@@ -103,7 +103,10 @@ func (s *restorer) destination(ctx context.Context, it *item, to string) (record
 			at.Dir = d.Child
 		}
 		at.Name = name
-		if err := cmp.Or(v.txn.GetDir(v.cred, at.Dir, &v.inode), wire.Name(name)); err != nil {
+		if err := v.txn.GetDir(v.cred, at.Dir, &v.inode); err != nil {
+			return at, fmt.Errorf("the destination: %w", err)
+		}
+		if err := wire.Name(name); err != nil {
 			return at, fmt.Errorf("the destination: %w", err)
 		}
 	}

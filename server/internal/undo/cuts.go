@@ -140,7 +140,8 @@ func (st *state) isSound(id fid.ObjectID, c *Cut, h *header) bool {
 	if c.Part == lost {
 		return vouchedAfter(c.Transno)
 	}
-	return h.trust == trustVouched || h.trust == trustOwn && h.transno <= c.Transno && !c.doubts(id)
+	precedesCut := h.trust == trustOwn && h.transno <= c.Transno && !c.doubts(id)
+	return h.trust == trustVouched || precedesCut
 }
 
 func (c *Cut) doubts(id fid.ObjectID) bool {
@@ -238,7 +239,8 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 	defer s.mu.Unlock()
 	was := s.state.Load()
 	next := was.clone()
-	next.cuts, next.epochs = nil, nil
+	next.cuts = nil
+	next.epochs = nil
 	tx := s.o.Device.Begin(env.New())
 	needsSweep := false
 	for _, c := range was.cuts {
@@ -259,7 +261,7 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 		s.book.PutHighest(tx, next.highest)
 	}
 	for _, c := range o.Cuts {
-		if next.epochs.Has(c.Epoch) || c.Epoch <= o.Restored && was.hasDropped(c) {
+		if next.epochs.Has(c.Epoch) || (c.Epoch <= o.Restored && was.hasDropped(c)) {
 			continue
 		}
 		switch {
@@ -270,7 +272,8 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 		case c.Part == Earlier && c.Epoch <= o.Restored:
 			// The snapshot may have been destroyed before the OST joined, and then the objects here lack its history. The transno 0
 			// makes all that were written void in it.
-			c.Part, c.Transno = Confirmed, 0
+			c.Part = Confirmed
+			c.Transno = 0
 		case c.Part == Earlier:
 			c.Part, c.Transno = Confirmed, s.ofd.Transnos.Newest()
 		}

@@ -216,7 +216,7 @@ func (r *Range) Write(patch *Patch) error {
 			continue
 		}
 		switch {
-		case len(kinds) == 0 || kinds[0] == ofd.BlockData && len(data) < blockBytes:
+		case len(kinds) == 0 || (kinds[0] == ofd.BlockData && len(data) < blockBytes):
 			return status.Errorf(status.Invalid, "%s: a patch of object %v lacks blocks", p.s.o.Name, p.id)
 		case kinds[0] == ofd.BlockData:
 			c.kinds[i] = imageData
@@ -265,6 +265,9 @@ func (r *Range) separateOlder(patch *Patch) error {
 	if err != nil {
 		return err
 	}
-	p.newHeaders, p.changed, p.written, p.usage = nil, nil, nil, nil
+	p.newHeaders = nil
+	p.changed = nil
+	p.written = nil
+	p.usage = nil
 	return p.s.o.Device.WaitCommitted(p.s.lifetime, n)
 }

@@ -257,7 +257,7 @@ func (p *past) put(seg *segment, blocks *Blocks, c *content) error {
 	if data == (Blocks{}) {
 		return nil
 	}
-	if free, err := p.s.o.Device.Statfs(); err != nil || !p.overdraws && free.Avail < uint64(max(0, seg.dataBytes()-before)) {
+	if free, err := p.s.o.Device.Statfs(); err != nil || (!p.overdraws && free.Avail < uint64(max(0, seg.dataBytes()-before))) {
 		return errors.Join(err, status.Errorf(status.NoSpace, "%s has no room for the old bytes: see lctl snapshot_list", p.s.o.Name))
 	}
 	if files, ok := p.s.o.Device.Objects().(store.Overdrawer); ok && p.overdraws {

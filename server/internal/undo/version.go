@@ -169,7 +169,10 @@ func (v *Version) Seek(off uint64, hole bool) (uint64, error) {
 		} else {
 			off, found, err = v.seekImages(off, hole)
 		}
-		if err = cmp.Or(err, v.check()); err != nil {
+		if err == nil {
+			err = v.check()
+		}
+		if err != nil {
 			return 0, err
 		}
 		if found {

@@ -55,7 +55,8 @@ func (z *zeroing) saveAll(ctx context.Context) error {
 		st := z.s.state.Load()
 		if !z.hasBegun || !st.madeAllCutsAfter(z.began) { // A cut that the OST has missed may be older than the change.
 			rest = z.ext
-			z.began, z.hasBegun = st.highest, true
+			z.began = st.highest
+			z.hasBegun = true
 		}
 		if len(st.epochs.Within(0, z.began)) == 0 {
 			return nil

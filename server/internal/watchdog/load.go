@@ -33,7 +33,8 @@ func (l *load) setDevice(dir os.FileInfo) {
 func (l *load) busy() bool {
 	writes, bytes := l.counters()
 	busy := writes-l.writes >= busyWrites || bytes-l.bytes >= busyBytes
-	l.writes, l.bytes = writes, bytes
+	l.writes = writes
+	l.bytes = bytes
 	return busy
 }
 

@@ -61,7 +61,8 @@ func (v *verdict) step(s signs) State {
 	if s.waiting {
 		v.waited++
 	} else {
-		v.waited, v.stalled = 0, 0
+		v.waited = 0
+		v.stalled = 0
 	}
 	if s.waiting && !s.busy {
 		v.stalled++
@@ -71,7 +72,8 @@ func (v *verdict) step(s signs) State {
 	}
 	if s.work == 0 || s.work != v.work {
 		v.work = s.work
-		v.workWaited, v.workStalled = 0, 0
+		v.workWaited = 0
+		v.workStalled = 0
 	} else {
 		v.workWaited++
 		if !s.busy {

@@ -62,7 +62,8 @@ func (a *anchor) closeUnused() {
 	mount, root := a.mount, a.root
 	unused := a.users == 0 && root >= 0
 	if unused {
-		a.mount, a.root = -1, -1
+		a.mount = -1
+		a.root = -1
 	}
 	a.mu.Unlock()
 	if unused {

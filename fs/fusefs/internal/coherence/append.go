@@ -58,7 +58,7 @@ func (t *splitAppends) remove(node uint64, only *splitAppend) (s *splitAppend, e
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s = t.byNode[node]; s == nil || only != nil && s != only {
+	if s = t.byNode[node]; s == nil || (only != nil && s != only) {
 		return nil, nil
 	}
 	delete(t.byNode, node)

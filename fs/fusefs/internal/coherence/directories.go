@@ -48,7 +48,9 @@ type vacancy struct {
 }
 
 func (t *directoryTable) init() {
-	t.byNode, t.byName, t.vacated = map[uint64]directory{}, map[dirName]uint64{}, map[dirName]vacancy{}
+	t.byNode = map[uint64]directory{}
+	t.byName = map[dirName]uint64{}
+	t.vacated = map[dirName]vacancy{}
 }
 
 // add notes a reply that gives the kernel a directory under a name, to which the kernel moves its dentry. Lookups of "." and ".." name nothing.
@@ -61,7 +63,8 @@ func (t *directoryTable) add(node uint64, at dirName) {
 		t.vacateLocked(at)
 		d.at, t.byName[at] = at, node
 		if d.dead {
-			d.dead, d.revivals = false, d.revivals+1
+			d.dead = false
+			d.revivals = d.revivals + 1
 		}
 	}
 	t.byNode[node] = d
@@ -88,7 +91,8 @@ func (t *directoryTable) swapLeft(node uint64, left dirName) (was dirName) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if d, known := t.byNode[node]; known {
-		was, d.left = d.left, left
+		was = d.left
+		d.left = left
 		t.byNode[node] = d
 	}
 	return was

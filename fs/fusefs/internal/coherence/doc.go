@@ -58,7 +58,8 @@
 //
 //	before 5.16  close(2) waits for the inode's lock, so a result is taken before its descriptor is closed (writeback.go)
 //	before 6.2   no notification expires a name, so the name is expired by opening its inode by handle (names.go)
-//	before 6.6   only a handle through the page cache can be mapped shared, so appends and unseen readers go there too (open.go, append.go, evict.go, grace.go)
+//	before 6.6   only a handle through the page cache can be mapped shared, so appends and unseen readers go there too
+//	             (open.go, append.go, evict.go, grace.go)
 //	before 6.18  a dropped page may still be written back from a temporary copy (writeback.go)
 //	recent ones  a write beyond the kernel's size clears the cached bytes in between (pages.go)
 //	all          the size in a reply is ignored if anything has touched the inode since the request (size.go)

@@ -117,7 +117,8 @@ func (p *Pages) dropAround(node uint64, off, end int64, locked []int64) <-chan s
 				_ = p.conn.invalidate(node, off, page-off)
 			}
 			off = page + int64(pageSize())
-			if off < 0 || end >= 0 && off >= end { // The last possible page ends at 2^63.
+			isEmpty := end >= 0 && off >= end
+			if off < 0 || isEmpty { // The last possible page ends at 2^63.
 				return
 			}
 		}

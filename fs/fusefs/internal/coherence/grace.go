@@ -69,7 +69,8 @@ func (p *paddedPage) addRemovals(n int) {
 func (p *paddedPage) mayBeHeld() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.removals > 0 && !p.absent || time.Since(p.lostAt) < graceTime
+	wasRemoved := p.removals > 0 && !p.absent
+	return wasRemoved || time.Since(p.lostAt) < graceTime
 }
 
 // unseenKernel is what unseenReaders needs of the kernel. Its functions take a node.

@@ -123,7 +123,7 @@ func (n *Names) awaitFollow(ctx context.Context, node uint64) bool {
 	began, looks := time.Now(), 0
 	_ = poll(ctx, call.done, func() bool {
 		// A wait for a dentry ends by itself: another follower is looking the same name up.
-		stuck := time.Since(began) > followWait && (!n.seesThreads || n.blocked(call) && !n.proc.WaitsForDentry(call.thread.Load()))
+		stuck := time.Since(began) > followWait && (!n.seesThreads || (n.blocked(call) && !n.proc.WaitsForDentry(call.thread.Load())))
 		looks = pick(stuck, looks+1, 0)
 		return looks == 2 || time.Since(began) > followTime
 	})

@@ -157,7 +157,7 @@ func (n *Names) TryDropMany(parent fid.FID, names []string, children []fid.FID) 
 
 // isExpired judges the result of a notification. A name that the kernel lacks may have been renamed by this mount, which keeps its timeout.
 func (n *Names) isExpired(err error) bool {
-	return err == nil || errors.Is(err, unix.ENOENT) && !n.client.Renaming()
+	return err == nil || (errors.Is(err, unix.ENOENT) && !n.client.Renaming())
 }
 
 // expireByNotification reports whether the kernel has expired a name, or does not have it.

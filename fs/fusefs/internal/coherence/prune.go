@@ -59,7 +59,8 @@ func (u *unusedNodes) takeBatch() (nodes []uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if len(u.list) >= pruneBatch {
-		nodes, u.list = u.list, nil
+		nodes = u.list
+		u.list = nil
 	}
 	return nodes
 }

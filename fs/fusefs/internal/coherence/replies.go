@@ -174,7 +174,8 @@ func (r *threadRun) observe(s procfs.ThreadState) bool {
 	case s.Ran == 0:
 		return false
 	case !r.runnable:
-		r.runnable, r.ran = true, s.Ran
+		r.runnable = true
+		r.ran = s.Ran
 	}
 	return s.Ran >= r.ran+applyTime
 }

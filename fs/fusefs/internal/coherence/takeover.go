@@ -37,8 +37,12 @@ func (s *inodeShard) storeLocked(node uint64, e inode) *ledger.Node {
 	s.nodes[node] = e
 	r := s.ledger.At(e.slot)
 	if r != nil {
-		r.Lookups, r.Owner, r.File, r.Dir = e.lookups, uint64(e.owner), e.file, e.dir
-		r.Name, r.OtherNames = e.names.last, e.names.others
+		r.Lookups = e.lookups
+		r.Owner = uint64(e.owner)
+		r.File = e.file
+		r.Dir = e.dir
+		r.Name = e.names.last
+		r.OtherNames = e.names.others
 		r.Number = node
 	}
 	return r
@@ -69,7 +73,8 @@ func (k Takeover) Inherit(state *takeover.Kernel) {
 	defer t.mu.Unlock()
 	for node, was := range state.Directories {
 		d := t.byNode[node]
-		d.at, d.dead = dirName{was.Parent, was.Name}, was.Removed
+		d.at = dirName{was.Parent, was.Name}
+		d.dead = was.Removed
 		t.byNode[node] = d
 		if was.Parent != 0 {
 			t.byName[d.at] = node

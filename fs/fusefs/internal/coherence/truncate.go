@@ -55,7 +55,8 @@ func (t *truncateTable) resume(node uint64, only *writePause) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.pauses[node]
-	if p == nil || only != nil && p != only {
+	isAnother := only != nil && p != only
+	if p == nil || isAnother {
 		return
 	}
 	p.wanted = false
@@ -219,7 +220,8 @@ func (s *sizes) lowerIfAllowed(ctx context.Context, node uint64, l *inodeLock, s
 	allowed := false
 	err := pollUntil(ctx, func() bool {
 		now := lowering{pagedWriter: l != nil, locked: l != nil && closed(l.granted), truncating: s.truncates.ownOf(node) != nil, paused: s.paused(node)}
-		explained := now.truncating || now.paused && !s.cutting(node) // A pause that has lowered the size may wait for the caller's page.
+		pauseExplains := now.paused && !s.cutting(node)
+		explained := now.truncating || pauseExplains // A pause that has lowered the size may wait for the caller's page.
 		if explained {
 			*stuckSince = time.Now()
 		}
@@ -227,7 +229,8 @@ func (s *sizes) lowerIfAllowed(ctx context.Context, node uint64, l *inodeLock, s
 		allowed = now.allowed()
 		// A READ must not come back again and again during a truncate: each new wait restarts the drops that go around its page, and one that
 		// waits for a mapped page would never reach its time limit.
-		if allowed || !explained && time.Since(began) > lockWait {
+		isStuck := !explained && time.Since(began) > lockWait
+		if allowed || isStuck {
 			return true
 		}
 		have, _ := s.kernelSize(node)

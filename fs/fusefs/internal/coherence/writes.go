@@ -37,7 +37,8 @@ func (t *writeTable) begin(in *fuse.WriteIn, plan *WritePlan) *writing {
 	w.past = !plan.Paged && !plan.Mapped
 	w.overwrites = w.past && !plan.Append
 	// A mapping's pages are valid, so a recall of their lock must wait for them.
-	if plan.Paged && in.Size > 0 && (end%pageSize() != 0 || in.Offset%pageSize() != 0 && in.Offset/pageSize() == (end-1)/pageSize()) {
+	beginsInLastPage := in.Offset%pageSize() != 0 && in.Offset/pageSize() == (end-1)/pageSize()
+	if plan.Paged && in.Size > 0 && (end%pageSize() != 0 || beginsInLastPage) {
 		w.page = int64((end - 1) / pageSize() * pageSize())
 	}
 	s := &t.shards[in.NodeId%64]

@@ -19,7 +19,9 @@ type Table[R Node | Handle] struct {
 }
 
 func (t *Table[R]) open(records []R, end *Slot, full *atomic.Bool) {
-	t.records, t.end, t.full = records, end, full
+	t.records = records
+	t.end = end
+	t.full = full
 	for slot := *end; slot > 0; slot-- {
 		if !t.inUse(slot) {
 			t.free = append(t.free, slot)

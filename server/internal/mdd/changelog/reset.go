@@ -25,7 +25,8 @@ func Reset(ctx context.Context, o Options) error {
 		gone, lastID, users = max(gone, u.done), max(lastID, u.id), append(users, bytes.Clone(k))
 		return true
 	})
-	h.gone, h.lastID = max(h.gone, gone), max(h.lastID, lastID)
+	h.gone = max(h.gone, gone)
+	h.lastID = max(h.lastID, lastID)
 	for from, done := []byte(nil), false; err == nil && !done; {
 		if err = o.Device.Throttle(ctx, true); err != nil {
 			break
@@ -41,7 +42,8 @@ func Reset(ctx context.Context, o Options) error {
 			return len(tx.Steps) < purgeBatch
 		})
 		if done = tx.Empty(); done {
-			h.gone, h.lastID = h.gone+lostIndexes, h.lastID+RestoredUsers
+			h.gone = h.gone + lostIndexes
+			h.lastID = h.lastID + RestoredUsers
 		}
 		for _, k := range users {
 			tx.Delete(o.Users, k)

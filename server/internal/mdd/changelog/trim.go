@@ -158,5 +158,6 @@ func (l *Log) dropIdle() (again bool, err error) {
 
 // behind reports whether u holds more records back than v, or as many for longer.
 func (u *user) behind(v *user) bool {
-	return u.done < v.done || u.done == v.done && u.active < v.active
+	isIdler := u.done == v.done && u.active < v.active
+	return u.done < v.done || isIdler
 }

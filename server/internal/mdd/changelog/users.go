@@ -57,7 +57,8 @@ func (u *user) String() string {
 
 // is reports whether text means the user: its number, with or without "cl" before and its name behind, or its name.
 func (u *user) is(text string) bool {
-	return text == u.String() || text == fmt.Sprintf("cl%d", u.id) || text == strconv.FormatUint(uint64(u.id), 10) || u.name != "" && text == u.name
+	isName := u.name != "" && text == u.name
+	return text == u.String() || text == fmt.Sprintf("cl%d", u.id) || text == strconv.FormatUint(uint64(u.id), 10) || isName
 }
 
 func userKey(id uint32) []byte { return binary.BigEndian.AppendUint32(nil, id) }
@@ -77,7 +78,7 @@ func (h *header) encode() []byte {
 // decodeUser reads a record of the table of users; id 0 fills h.
 func decodeUser(k, v []byte, h *header) (u user, err error) {
 	be := binary.BigEndian
-	if len(k) != 4 || len(v) < headerSize || v[0] != version || be.Uint32(k) != 0 && len(v) < userSize {
+	if len(k) != 4 || len(v) < headerSize || v[0] != version || (be.Uint32(k) != 0 && len(v) < userSize) {
 		return u, fmt.Errorf("%w: a changelog user of %d and %d bytes", record.ErrFormat, len(k), len(v))
 	}
 	if u.id = be.Uint32(k); u.id == 0 {

@@ -372,7 +372,8 @@ func (c *Checker) result() []*Problem {
 	kept := c.found[:0]
 	for _, p := range c.found {
 		if dir := c.missing[p.FID]; p.Kind == ProblemDangling && dir != nil {
-			dir.Dir, dir.Name = p.Dir, p.Name
+			dir.Dir = p.Dir
+			dir.Name = p.Name
 		} else {
 			kept = append(kept, p)
 		}

@@ -119,7 +119,7 @@ func (c *Checker) reportNamed(i int, x *node, report reportFunc) {
 		report(ProblemNlink, uint64(want), "its record says %d links, there are %d", x.nlink, want)
 	}
 	stray := len(c.full[uint32(i)])
-	if x.flags&nodeFull == 0 && x.links != 0 || stray > 0 {
+	if (x.flags&nodeFull == 0 && x.links != 0) || stray > 0 {
 		report(ProblemLinks, 0, "its parent links are not its names")
 	}
 }

@@ -92,7 +92,8 @@ func (r *Repairer) moveEntry(p *Problem) error {
 		if err != nil && !errors.Is(err, status.NotExist) {
 			return err
 		}
-		first.Cookie, first.Run = h.Cookie(0), true
+		first.Cookie = h.Cookie(0)
+		first.Run = true
 		r.t.PutEntryAsIs(p.Dir, &first)
 		return nil
 	}

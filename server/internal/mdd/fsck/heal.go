@@ -32,7 +32,7 @@ func (c *Checker) healEntry(k, v []byte) bool {
 
 // checkQueued holds the entry that an inode has in the heal queue against its record v, which has not changed.
 func (c *Checker) checkQueued(f fid.FID, v []byte, has byte) {
-	if has == 0 && !c.mirrored || c.n.Decode(f, v) != nil || c.tmpl.Decode(c.n.Layout) != nil || has == rightEntry(&c.tmpl, has) {
+	if (has == 0 && !c.mirrored) || c.n.Decode(f, v) != nil || c.tmpl.Decode(c.n.Layout) != nil || has == rightEntry(&c.tmpl, has) {
 		return
 	}
 	detail := "it is in the heal queue, and has no copy that needs healing"
@@ -67,7 +67,8 @@ func (r *Repairer) fixQueued(p *Problem) (string, error) {
 	has := r.t.HealEntry(p.FID)
 	right, done := rightEntry(&r.tmpl, has), "heal queue corrected"
 	if p.Kind == ProblemBadCopy {
-		right, done = rightEntry(&r.tmpl, max(has, record.HealCompare)), "queued: the MDS rebuilds it from another copy"
+		right = rightEntry(&r.tmpl, max(has, record.HealCompare))
+		done = "queued: the MDS rebuilds it from another copy"
 		if r.tmpl.HasSeal() {
 			done = "queued: the MDS rebuilds it from other copies or shards"
 		}

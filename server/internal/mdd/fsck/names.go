@@ -77,7 +77,9 @@ func (w *entryWalk) entry(k, v []byte) bool {
 	}
 	ordinal := d.Cookie % record.Ordinals
 	if hash := d.Cookie / record.Ordinals; hash != w.hash {
-		w.hash, w.first, w.names = hash, false, w.names[:0]
+		w.hash = hash
+		w.first = false
+		w.names = w.names[:0]
 	}
 	if ordinal == 0 {
 		w.first = d.Run
@@ -160,13 +162,18 @@ func (w *entryWalk) child(d *record.Dirent, report func(string, string, ...any))
 
 func (w *entryWalk) beginDir(f fid.FID) {
 	w.dir, w.begun, w.at = f, true, w.c.find(f)
-	w.listed, w.sub, w.hash, w.first, w.names = 0, 0, 0, false, w.names[:0]
+	w.listed = 0
+	w.sub = 0
+	w.hash = 0
+	w.first = false
+	w.names = w.names[:0]
 }
 
 // endDir closes the counts of a directory.
 func (w *entryWalk) endDir() {
 	c := w.c
-	if !w.begun || w.listed == 0 || w.at < 0 && w.dir == fid.Root { // A missing root is a problem of its own, and keeps its entries.
+	isMissingRoot := w.at < 0 && w.dir == fid.Root
+	if !w.begun || w.listed == 0 || isMissingRoot { // A missing root is a problem of its own, and keeps its entries.
 		return
 	}
 	if w.at < 0 {
@@ -183,7 +190,8 @@ func (w *entryWalk) endDir() {
 	if x.flags&nodeBad != 0 {
 		return
 	}
-	x.listed, x.subdirs = uint32(w.listed), uint32(w.sub)
+	x.listed = uint32(w.listed)
+	x.subdirs = uint32(w.sub)
 	if !x.isDir() || x.nlink == 0 {
 		c.add(&Problem{Kind: ProblemNotFolder, FID: w.dir, Settled: true,
 			Detail: fmt.Sprintf("%d entries of what is no folder, or was removed", w.listed)})

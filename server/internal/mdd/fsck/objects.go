@@ -28,7 +28,9 @@ func (r *Repairer) listObjects(problems []*Problem) error {
 			l.asked[p.Object] = false
 		}
 	}
-	r.objects, r.lost = l, fid.FID{} // Somebody may have moved lost+found since the last repairs.
+	// Somebody may have moved lost+found since the last repairs.
+	r.objects = l
+	r.lost = fid.FID{}
 	if len(l.asked) == 0 {
 		return nil
 	}

@@ -30,7 +30,8 @@ func (r *Repairer) takeSequence() (err error) {
 		err = r.t.TakeSequence(next)
 	}
 	if err == nil {
-		r.seq, r.oid = next, 0
+		r.seq = next
+		r.oid = 0
 	}
 	return err
 }
@@ -179,7 +180,8 @@ func (r *Repairer) makeDir(p *Problem) (string, error) {
 	if p.FID == fid.Root {
 		n.Mode = attr.TypeDir | 0o755
 	}
-	n.Nlink, n.Entries = 2+uint32(p.Right.Subdirs), p.Right.Count
+	n.Nlink = 2 + uint32(p.Right.Subdirs)
+	n.Entries = p.Right.Count
 	r.relink(&n)
 	if len(n.Links) > 0 {
 		for _, l := range r.linksOf(p.FID) {
@@ -231,12 +233,17 @@ func (r *Repairer) Adopt(ctx context.Context, name string, s layout.Stripe, foun
 	f := r.newFID()
 	return f, r.transaction(ctx, func() { r.live.WantDir(r.lost) }, func() error {
 		n := mdd.BlankInode(f, attr.TypeFile|0o600, r.t.Now)
-		n.UID, n.GID, n.ProjID, n.Size = found.UID, found.GID, found.Project, found.Size
+		n.UID = found.UID
+		n.GID = found.GID
+		n.ProjID = found.Project
+		n.Size = found.Size
 		n.SizeValid = false // The object knows its blocks, and a client may have more of it.
 		n.State |= record.StateWritten
 		l := layout.Plain(1, layout.StripeSizeDefault)
 		c := &l.Components[0]
-		c.Stripes, c.StripeCount, c.StripeOffset = []layout.Stripe{s}, 1, int32(s.OST)
+		c.Stripes = []layout.Stripe{s}
+		c.StripeCount = 1
+		c.StripeOffset = int32(s.OST)
 		c.Flags |= layout.FlagInit
 		l.Gen = 1
 		r.t.SetLayout(&n, l.Append(nil))

@@ -118,7 +118,7 @@ type named struct {
 func (r *Repairer) Prepare(problems []*Problem) error {
 	r.names = map[fid.FID]*named{}
 	for _, p := range problems {
-		if !p.FID.IsZero() && (p.byNames() || r.live != nil && p.ofNames()) {
+		if !p.FID.IsZero() && (p.byNames() || (r.live != nil && p.ofNames())) {
 			r.names[p.FID] = &named{}
 		}
 	}
@@ -184,7 +184,7 @@ func (r *Repairer) fixRecords(ctx context.Context, p *Problem) (done string, err
 				return "", err
 			}
 		}
-		if p.Kind == ProblemCircle || r.t.Get(p.FID, &r.child) == nil && len(r.lostNames(&r.child)) == 0 {
+		if p.Kind == ProblemCircle || (r.t.Get(p.FID, &r.child) == nil && len(r.lostNames(&r.child)) == 0) {
 			if err := r.makeLost(ctx); err != nil {
 				return "", err
 			}

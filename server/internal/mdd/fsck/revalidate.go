@@ -132,7 +132,8 @@ func (r *Repairer) revalidateEntry(p *Problem) error {
 	switch p.Kind {
 	case ProblemEntry:
 		twin, _, err := r.t.Lookup(p.Dir, d.Name)
-		return stillWrong(d.Cookie == record.CookieLost || !validName(d.Name) || d.Child == fid.Root || err == nil && twin.Cookie != d.Cookie)
+		hasTwin := err == nil && twin.Cookie != d.Cookie
+		return stillWrong(d.Cookie == record.CookieLost || !validName(d.Name) || d.Child == fid.Root || hasTwin)
 	case ProblemPlace:
 		if uint64(r.t.NS.Key.Hash(d.Name)) != d.Cookie/record.Ordinals {
 			return nil
@@ -185,7 +186,9 @@ func (r *Repairer) revalidateNoDir(p *Problem) error {
 	case ProblemNoFolder:
 		return stillWrong(!there && p.Right.Count > 0)
 	}
-	return stillWrong(p.Right.Count > 0 && (!there && !p.FID.IsFile() || there && (!r.child.IsDir() || r.child.Nlink == 0)))
+	isMissing := !there && !p.FID.IsFile()
+	isNoDirectory := there && (!r.child.IsDir() || r.child.Nlink == 0)
+	return stillWrong(p.Right.Count > 0 && (isMissing || isNoDirectory))
 }
 
 // revalidateOrphan revalidates an orphan record; err is what reading its inode, into r.child, has met.
@@ -199,7 +202,7 @@ func (r *Repairer) revalidateOrphan(p *Problem, err error) error {
 	}
 	p.Right.Count = 0
 	switch names := r.names[p.FID]; {
-	case err != nil || names != nil && names.count > 0:
+	case err != nil || (names != nil && names.count > 0):
 		return stillWrong(has)
 	case r.child.Nlink > 0:
 		return errNothingToRepair // This is a ProblemNlink or a ProblemLost.

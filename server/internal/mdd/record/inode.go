@@ -2,7 +2,6 @@ package record
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -158,7 +157,10 @@ func (n *Inode) Verify(l *layout.Layout) error {
 	if _, err := n.Xattrs.tally(); err != nil {
 		return err
 	}
-	if err := cmp.Or(l.Decode(n.DefaultLayout), l.Decode(n.Layout)); err != nil {
+	if err := l.Decode(n.DefaultLayout); err != nil {
+		return fmt.Errorf("%w: layout: %w", ErrFormat, err)
+	}
+	if err := l.Decode(n.Layout); err != nil {
 		return fmt.Errorf("%w: layout: %w", ErrFormat, err)
 	}
 	return nil
@@ -268,11 +270,14 @@ func (n *Inode) decodeSections(v []byte) error {
 				return fmt.Errorf("an entry of the trash of %d bytes", size)
 			}
 		}
-		if sections[i] == &n.dataID && size != fid.KeySize || sections[i] == &n.kept && size != keptSize {
+		badDataID := sections[i] == &n.dataID && size != fid.KeySize
+		badKept := sections[i] == &n.kept && size != keptSize
+		if badDataID || badKept {
 			return fmt.Errorf("section %d of %d bytes", i, size)
 		}
 		*sections[i] = v[1+k : end : end]
-		v, last = v[end:], i
+		v = v[end:]
+		last = i
 	}
 	return nil
 }

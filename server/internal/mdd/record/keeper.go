@@ -50,8 +50,11 @@ func (n *Inode) Kept() Kept {
 func (n *Inode) Keeper(e *env.Env, k Kept) Inode {
 	keeper := Inode{State: StateWritten | StateChowned, Own: n.Own, Content: n.Content, Layout: n.Layout, dataID: n.dataID}
 	keeper.FID, keeper.Mode = n.FID, n.Type()
-	keeper.Size, keeper.Blocks = n.Size, n.Blocks
-	keeper.Mtime, keeper.Ctime, keeper.Btime = n.Mtime, n.Ctime, n.Btime
+	keeper.Size = n.Size
+	keeper.Blocks = n.Blocks
+	keeper.Mtime = n.Mtime
+	keeper.Ctime = n.Ctime
+	keeper.Btime = n.Btime
 	keeper.kept = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(e.Alloc(keptSize)[:0], uint32(k.Epoch)), uint64(k.Bytes))
 	return keeper
 }

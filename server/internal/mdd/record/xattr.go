@@ -49,7 +49,9 @@ func appendXattr(b []byte, x *Xattr) []byte {
 func (s Xattrs) next() (x Xattr, rest Xattrs, err error) {
 	size, k := binary.Uvarint(s[1:])
 	if s[0] <= 1 && k > 0 && size > 0 && size <= uint64(len(s)-1-k) {
-		x.Large, x.Name, rest = s[0] == 1, s[1+k:][:size], s[1+k:][size:]
+		x.Large = s[0] == 1
+		x.Name = s[1+k:][:size]
+		rest = s[1+k:][size:]
 		switch x.Size, k = binary.Uvarint(rest); {
 		case k > 0 && x.Large:
 			return x, rest[k:], nil
