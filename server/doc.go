@@ -11,7 +11,7 @@
 // links to the OSTs, the MGS, the OSTs, the connections, the devices. Nothing on disk is made before it is known that the
 // process can serve.
 //
-// On a replica the group (server/internal/replica) owns the MDT's device, and starts and stops MGS and MDT for each tenure in which it leads
+// On a replica the group (server/internal/replica) owns the MDT's device, and starts and stops MGS and MDT for each serving term in which it leads
 // (leader.go). Orders and petitions go to the leader (orders.go).
 //
 // Each OST's directory has a life cycle of its own (ostdir.go), and each start of it a watchdog (oss.go). An OST is offline while the node

@@ -47,14 +47,14 @@ func (s *leaderService) Foundation(ctx context.Context) (replica.Foundation, err
 }
 
 // Start implements replica.Service.
-func (s *leaderService) Start(t *replica.Tenure) error {
+func (s *leaderService) Start(t *replica.ServingTerm) error {
 	n := s.n
 	if t.Founding {
-		n.running.tenure.Store(t)
+		n.running.servingTerm.Store(t)
 		return nil
 	}
 	m := n.newMDS(t.Device)
-	m.tenure.Store(t)
+	m.servingTerm.Store(t)
 	var err error
 	started := make(chan struct{})
 	m.starting.Go(func() {
@@ -105,7 +105,7 @@ func (s *leaderService) Stop() {
 			n.log.Debug("stopping the MDT", "err", err) // The next one recovers as after a crash.
 		}
 	}()
-	if !n.group().AwaitUnlessHung(stopped) { // Its tenure has ended, so it cannot reply.
+	if !n.group().AwaitUnlessHung(stopped) { // Its serving term has ended, so it cannot reply.
 		n.replicaHasHung.Store(true)
 	}
 	n.nodemaps.setHostsMGS(false)
@@ -164,29 +164,29 @@ func (s *leaderService) Failed(err error) {
 
 // Pass implements rpc.Gate. An MDS alone needs no lease.
 func (m *mds) Pass() bool {
-	t := m.tenure.Load()
+	t := m.servingTerm.Load()
 	return t == nil || t.Pass()
 }
 
-func (m *mds) alone() bool { return m.tenure.Load() == nil }
+func (m *mds) alone() bool { return m.servingTerm.Load() == nil }
 
 // groupFormat is the highest format that every replica can apply. The MDT's device must get no record or field of a
 // higher one. It can rise while the MDT runs, and never falls.
 func (m *mds) groupFormat() uint64 {
-	if t := m.tenure.Load(); t != nil {
+	if t := m.servingTerm.Load(); t != nil {
 		return t.Format()
 	}
 	return replica.Format
 }
 
 func (m *mds) mayLeaseExclusively() bool {
-	t := m.tenure.Load()
+	t := m.servingTerm.Load()
 	return t == nil || t.AllKnowExclusiveLeases()
 }
 
 // superseded hears that an OST has served a newer MDT, which may be this group before it was put back.
 func (m *mds) superseded(ost string) {
-	if t := m.tenure.Load(); t != nil {
+	if t := m.servingTerm.Load(); t != nil {
 		m.lifetime.spawn(func() {
 			t.Supersede(m.lifetime.ctx, ost+" has seen a later state. If a newer MDT runs, as after lctl replica_force or a restore, "+
 				"join it with an empty directory. If none does, keep this directory, which may have the last metadata, "+

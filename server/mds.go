@@ -32,14 +32,14 @@ import (
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// mds is one start of the node's MDT, with the MGS and the authority. A replica has a new one for each tenure. Its device holds the tables of the
+// mds is one start of the node's MDT, with the MGS and the authority. A replica has a new one for each serving term. Its device holds the tables of the
 // MDT, of package target, of package osp, of the MGS and of the quota master, in this order.
 type mds struct {
 	lifetime    lifetime
 	stats       *stats.Registry // where its parts register; may be nil
 	jobs        jobScope
 	n           *Node
-	tenure      atomic.Pointer[replica.Tenure] // nil for an MDS alone
+	servingTerm atomic.Pointer[replica.ServingTerm] // nil for an MDS alone
 	dir         string
 	name        string
 	dev         *boltdev.Device

@@ -31,7 +31,7 @@ func (m *mds) proving() *osp.Proving {
 
 // confirm is osp.Proving.Confirm.
 func (m *mds) confirm(ctx context.Context) error {
-	if t := m.tenure.Load(); t != nil && !t.Alone() {
+	if t := m.servingTerm.Load(); t != nil && !t.Alone() {
 		return t.Confirm(ctx)
 	}
 	return m.objects.Confirm(ctx)

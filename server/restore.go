@@ -38,7 +38,7 @@ func Restore(path, dir string, far func(done, all int64)) (Backup, error) {
 // takeNote prepares the device of an MDT that was restored from a backup or forced to lead, once, before anything reads it.
 // A crash in between does it again.
 func (m *mds) takeNote(ctx context.Context) error {
-	dev, log, t := m.dev, m.n.log, m.tenure.Load()
+	dev, log, t := m.dev, m.n.log, m.servingTerm.Load()
 	note, ok := dev.RestoredFrom()
 	if t != nil {
 		note, ok = boltdev.Restored{Transno: dev.Committed(), Made: t.LostSince}, !t.LostSince.IsZero()

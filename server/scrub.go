@@ -61,7 +61,7 @@ const compareCursor = "\xff"
 
 // Verify implements store.Verifier.
 func (d comparedDevice) Verify(ctx context.Context, cursor []byte) (next []byte, readBytes int64, err error) {
-	t := d.m.tenure.Load()
+	t := d.m.servingTerm.Load()
 	switch rest, comparing := bytes.CutPrefix(cursor, []byte(compareCursor)); {
 	case !comparing:
 		if next, readBytes, err = d.Device.Verify(ctx, cursor); next == nil && t != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 )
 
-// This file finds a server whose virtual machine was put back with its memory while a connection was idle. Unlike the busy ones,
+// This file finds a server whose virtual machine was rolled back with its memory while a connection was idle. Unlike the busy ones,
 // that connection is still in step, but the server's clock has missed time that the client's has counted.
 
 // idleClock adds up the time in which a client's connection had no request in flight. Each request carries the sum.

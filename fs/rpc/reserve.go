@@ -9,7 +9,7 @@ import (
 type reserveKey struct{}
 
 // WithReserve returns a context whose requests use the reserve, at the client and at the server. It is for the work by which a
-// client obeys a recall: all ordinary slots may be taken by requests that wait for that recall.
+// client serves a recall: all ordinary slots may be taken by requests that wait for that recall.
 // RetryLimit does not apply to them: it ends the calls of applications, and no recall may fail by it.
 func WithReserve(ctx context.Context) context.Context {
 	return context.WithValue(ctx, reserveKey{}, true)

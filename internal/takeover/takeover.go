@@ -102,7 +102,7 @@ type Session struct {
 // Export is a client's place at a target.
 type Export struct {
 	Generation, Instance, Life uint64
-	// LastCommitted and Acknowledged are transnos, by which a target notices that it was put back.
+	// LastCommitted and Acknowledged are transnos, by which a target notices that it was rolled back.
 	LastCommitted, Acknowledged uint64
 	// Sequence is the upper part of the last xid.
 	Sequence uint64

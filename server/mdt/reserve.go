@@ -38,7 +38,7 @@ func (p *layoutPlan) begin(h *Handler, x *target.Export, c *rpc.Call, now attr.T
 	p.now = now
 }
 
-// allocate reserves objects by the file's own template, or its folder's default, or the file system's.
+// allocate reserves objects by the file's own template, or its directory's default, or the file system's.
 func (p *layoutPlan) allocate(template []byte, folder *record.Inode, f fid.FID) (*osp.Allocation, error) {
 	if err := p.wishFor(template, folder); err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func (p *layoutPlan) fitData() {
 	}
 }
 
-// defaultOf is what new inodes in a folder follow: its own default, or the root folder's, or the built-in one.
+// defaultOf is what new inodes in a directory follow: its own default, or the root directory's, or the built-in one.
 func (p *layoutPlan) defaultOf(folder *record.Inode) []byte {
 	if b := folder.DefaultLayout; len(b) > 0 {
 		return b
@@ -115,7 +115,7 @@ func (p *layoutPlan) defaultOf(folder *record.Inode) []byte {
 }
 
 // checkWish refuses a template that somebody asks for, in p.wish. A pool that is not there is an error to who names it; one that goes later is
-// none to the files that follow a folder's default, nor to a replay.
+// none to the files that follow a directory's default, nor to a replay.
 func (p *layoutPlan) checkWish() error {
 	if err := checkTemplate(&p.wish); err != nil || p.replay.on {
 		return err

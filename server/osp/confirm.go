@@ -14,7 +14,7 @@ import (
 	"github.com/strakefs/strake/server/internal/incarnation"
 )
 
-// This file has the round trips that expose a virtual machine which was put back with its memory: see package incarnation.
+// This file has the round trips that expose a virtual machine which was rolled back with its memory: see package incarnation.
 
 // confirmingOSTs is how many OSTs Confirm asks, so that one which has just died costs no wait.
 const confirmingOSTs = 3
@@ -39,7 +39,7 @@ func (o *OSP) serveConfirm(e *env.Env, c *rpc.Call) error {
 		return nil
 	}
 	e.WillWait()
-	return o.set.o.Proving.Confirm(c.Context()) // The MDT would have been put back with this OST.
+	return o.set.o.Proving.Confirm(c.Context()) // The MDT would have been rolled back with this OST.
 }
 
 // Confirm makes a round trip to an OST on another host, and fails if that finds this MDT outdated. As at a start, OSTs that

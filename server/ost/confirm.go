@@ -17,7 +17,7 @@ import (
 // confirmRetry is the pause after the MDT has not confirmed.
 const confirmRetry = 100 * time.Millisecond
 
-// confirmations guards against a virtual machine that is put back with its memory: see package incarnation. Each new connection
+// confirmations guards against a virtual machine that is rolled back with its memory: see package incarnation. Each new connection
 // of a client draws a ticket. A reply of the MDT confirms all tickets that were drawn before the MDT was called.
 type confirmations struct {
 	drawn, confirmed atomic.Uint64
@@ -98,7 +98,7 @@ func (o *OST) callMDT(ctx context.Context) error {
 	return conn.Callback(ctx, &rpc.Request{Op: wire.OpProve})
 }
 
-// reportSyncs tells the MDT the last transno whenever an fsync begins, until ctx ends. If the OST's virtual machine is put back before
+// reportSyncs tells the MDT the last transno whenever an fsync begins, until ctx ends. If the OST's virtual machine is rolled back before
 // the next poll, the MDT still knows that writes are missing. No fsync waits for the report, so a flush never depends on the MDT.
 func (o *OST) reportSyncs(ctx context.Context) {
 	for {

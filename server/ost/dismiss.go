@@ -18,7 +18,7 @@ const (
 	dismissedMax = 1 << 16
 )
 
-// dismissals keeps the history of objects that no file has off the list of damaged files. An OST that was put back has such objects
+// dismissals keeps the history of objects that no file has off the list of damaged files. An OST that was rolled back has such objects
 // again, under the names of sound files. It is safe for concurrent use.
 type dismissals struct {
 	ledger *scrub.Ledger

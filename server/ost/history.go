@@ -27,14 +27,14 @@ func (h historyCall) serve(e *env.Env, history *undo.Store, id fid.ObjectID) err
 		return status.Errorf(status.Invalid, "HISTORY of object %v without snapshots, or with too many", id)
 	}
 	e.WillWait()
-	err := history.Mend(e, id, h.mend)
+	err := history.Repair(e, id, h.repair)
 	if errors.Is(err, status.NotExist) { // The reply says that it is missing.
 		return nil
 	}
 	return err
 }
 
-func (h historyCall) mend(m undo.Mender) (err error) {
+func (h historyCall) repair(m undo.Repairer) (err error) {
 	q, r := h.request, h.reply
 	oldest := fid.Epoch(slices.Min(q.Epochs))
 	switch q.Verb {
@@ -64,7 +64,7 @@ func (h historyCall) mend(m undo.Mender) (err error) {
 		return err
 	}
 	if q.Verb != wirepb.HistoryRequest_OWN {
-		return h.mendBlocks(blocks, oldest)
+		return h.repairBlocks(blocks, oldest)
 	}
 	compared := epochsOf(q)
 	for _, epoch := range compared {
@@ -83,7 +83,7 @@ func epochsOf(q *wirepb.HistoryRequest) (epochs []fid.Epoch) {
 	return epochs
 }
 
-func (h historyCall) mendBlocks(in *undo.Range, epoch fid.Epoch) (err error) {
+func (h historyCall) repairBlocks(in *undo.Range, epoch fid.Epoch) (err error) {
 	q := h.request
 	var blocks undo.Blocks
 	copy(blocks[:], q.Blocks)

@@ -8,7 +8,7 @@ import (
 	"github.com/strakefs/strake/server/internal/ofd"
 )
 
-// This file is about objects that may have missed writes because the OST was put back to an earlier state, and that have no current copy.
+// This file is about objects that may have missed writes because the OST was rolled back to an earlier state, and that have no current copy.
 // They keep their bytes, and give EIO until they are destroyed or an administrator accepts them (accept.go).
 
 // markOutdated publishes that an object is outdated. One that the directory lacks gets a record, as if its file were lost.

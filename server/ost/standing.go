@@ -225,7 +225,7 @@ func (s *standing) checkProof(proof *wirepb.Proof, replicated, forgot bool) inca
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	seen := incarnation.FromWire(proof.Ost)
-	// A virtual machine that was put back with its memory may have used the lost transnos again by now.
+	// A virtual machine that was rolled back with its memory may have used the lost transnos again by now.
 	neverStated := seen.Incarnation == s.self && seen.Committed > s.stated && seen.Committed >= s.history.Floor
 	behind := forgot || neverStated || !s.containsLocked(seen)
 	return incarnation.Decide(incarnation.Meeting{Proof: proof, Replicated: replicated, OSTBehind: behind, Last: s.state.mdt})
@@ -264,7 +264,7 @@ func (s *standing) follow(mdt incarnation.Position, complete bool) {
 
 // checkClient reports whether the history contains what a client has seen. A trusted client that has seen more of one of the history's
 // incarnations makes the directory outdated: the MDT learns of an OST's last commits only a second later. That can be
-// this very incarnation, if a virtual machine was put back with its memory.
+// this very incarnation, if a virtual machine was rolled back with its memory.
 func (s *standing) checkClient(seen incarnation.Position, trusted bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

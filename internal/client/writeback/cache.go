@@ -34,7 +34,7 @@ type Options struct {
 	// Timeout bounds a call's wait for the MDT; 0 is for ever. What has been deferred is never given up, so it must be 0 with UntilClose.
 	Timeout time.Duration
 	Log     *slog.Logger
-	// Stats, which may be nil, gets the figures below StatsPrefix.
+	// Stats, which may be nil, gets the metrics below StatsPrefix.
 	Stats       *stats.Registry
 	StatsPrefix string
 }

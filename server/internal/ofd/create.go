@@ -34,7 +34,7 @@ type Allocator struct {
 // entries and that id are on disk.
 //
 // Ids that are skipped because more than PrecreateMax are missing are never used. Those up to used are skipped too: files
-// may list them, and only an OST that was put back from an older copy lacks them.
+// may list them, and only an OST that was rolled back from an older copy lacks them.
 func (a *Allocator) Precreate(ctx context.Context, group uint32, used, upTo uint64) (last uint64, err error) {
 	g := a.groups.get(group)
 	g.mu.Lock()

@@ -6,7 +6,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 )
 
-// This file is about outdated objects: they may have missed writes because the OST was put back to an earlier state, and
+// This file is about outdated objects: they may have missed writes because the OST was rolled back to an earlier state, and
 // they have no current copy. They keep their bytes, and give EIO until they are destroyed or accepted.
 
 // Outdated is an object that the MDT has found to be outdated.

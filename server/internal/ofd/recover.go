@@ -185,7 +185,7 @@ func (r *Recovery) Finish(ctx context.Context) error {
 		}
 	}
 	// The device's start count, in the upper bits, is new with each start and now on disk, so no transno is given twice.
-	// A directory that was put back to an earlier state has gone on above that count.
+	// A directory that was rolled back to an earlier state has gone on above that count.
 	startCount := uint64(n) >> store.CountBits
 	r.transnos.begin(max(startCount<<store.CountBits, r.history.UnusedTransnos()))
 	return nil

@@ -17,9 +17,9 @@ func (g *Group) Remove(ctx context.Context, name string) error {
 	return g.AskLeader(ctx, verbRemove, name, nil)
 }
 
-// named returns the tenure that serves, or nil for an MDS alone, and the member of a name.
-func (g *Group) named(name string) (t *Tenure, m member, err error) {
-	switch t = g.tenure.Load(); {
+// named returns the serving term that serves, or nil for an MDS alone, and the member of a name.
+func (g *Group) named(name string) (t *ServingTerm, m member, err error) {
+	switch t = g.servingTerm.Load(); {
 	case t != nil:
 		t.n.mu.Lock()
 		defer t.n.mu.Unlock()
@@ -59,9 +59,9 @@ func (g *Group) serveRemove(ctx context.Context, name string) (any, error) {
 	return nil, g.handOver(ctx, t, t.n.successorLocked, m.Name+" was to be removed")
 }
 
-// handOver ends a tenure in favour of the member that pick returns, under node.mu. It then fails with errNotLeader, so that the request goes to
+// handOver ends a serving term in favour of the member that pick returns, under node.mu. It then fails with errNotLeader, so that the request goes to
 // the successor. A member that has just restarted or handed over gets a moment to be ready.
-func (g *Group) handOver(ctx context.Context, t *Tenure, pick func() member, cause string) error {
+func (g *Group) handOver(ctx context.Context, t *ServingTerm, pick func() member, cause string) error {
 	limited, cancel := context.WithTimeout(ctx, electionTicks*g.o.tick)
 	defer cancel()
 	var to member

@@ -16,7 +16,7 @@ import (
 // Compare compares the next slice of the leader's tables with that of every replica that is there, which thereby verifies its own checksums.
 // A replica that differs is rebuilt; if a majority agrees against the leader, the leader is. A pass begins with an empty cursor and is
 // complete when next is nil. A cursor is a table's name, a zero byte and a key.
-func (t *Tenure) Compare(ctx context.Context, cursor []byte) (next []byte, readBytes int64, err error) {
+func (t *ServingTerm) Compare(ctx context.Context, cursor []byte) (next []byte, readBytes int64, err error) {
 	names := t.n.o.tableNames()
 	name, from, _ := bytes.Cut(cursor, []byte{0})
 	table := max(slices.Index(names, string(name)), 0)
@@ -61,7 +61,7 @@ func isEmpty(r boltdev.Records) bool {
 }
 
 // settle orders the rebuilds that differences call for.
-func (t *Tenure) settle(ctx context.Context, s *state, differs map[memberID]string) error {
+func (t *ServingTerm) settle(ctx context.Context, s *state, differs map[memberID]string) error {
 	for _, difference := range differs {
 		if s.majority(func(m member) bool { return differs[m.ID] == difference }) {
 			t.n.tables.distrust("scrub found that it differs from the majority, which has " + difference)
@@ -78,7 +78,7 @@ func (t *Tenure) settle(ctx context.Context, s *state, differs map[memberID]stri
 }
 
 // compareWith describes the first record in which a member differs from a slice, and returns "" if there is none.
-func (t *Tenure) compareWith(ctx context.Context, m member, own boltdev.Slice) (string, error) {
+func (t *ServingTerm) compareWith(ctx context.Context, m member, own boltdev.Slice) (string, error) {
 	c, done, err := t.n.dialHeard(ctx, m)
 	if err != nil {
 		return "", err
@@ -100,7 +100,7 @@ func (t *Tenure) compareWith(ctx context.Context, m member, own boltdev.Slice) (
 }
 
 // difference compares a slice with a newer one of a part of its range. Keys that the log has changed in between do not count.
-func (t *Tenure) difference(ctx context.Context, own, theirs boltdev.Slice) (string, error) {
+func (t *ServingTerm) difference(ctx context.Context, own, theirs boltdev.Slice) (string, error) {
 	if bytes.Equal(own.Records, theirs.Records) {
 		return "", nil
 	}

@@ -36,7 +36,7 @@ func TestStoreSuite(t *testing.T) {
 // and the disk sends heartbeats and moves the lead itself.
 type groupDisk struct {
 	*sim
-	term *Tenure
+	term *ServingTerm
 	// raftTerm is the newest in which a leader has sent entries. It drives the clock, so that a new leader finds the old lease over.
 	raftTerm atomic.Uint64
 }
@@ -109,7 +109,7 @@ func (d *groupDisk) Open(t testing.TB, specs []store.Spec, interval time.Duratio
 		<-d.term.ctx.Done()
 	}
 	g := d.hosts[next-1].g
-	must(t, g.node.Load().await(t.Context(), func() bool { d.term = g.tenure.Load(); return d.term != nil && d.term.ctx.Err() == nil }))
+	must(t, g.node.Load().await(t.Context(), func() bool { d.term = g.servingTerm.Load(); return d.term != nil && d.term.ctx.Err() == nil }))
 	for _, h := range d.hosts { // Nothing would repeat a vote that found no stream.
 		n := h.g.node.Load()
 		must(t, n.await(t.Context(), func() bool {

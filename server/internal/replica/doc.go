@@ -7,7 +7,7 @@
 //     raft snapshot holds.
 //   - tables: a replica's database. They follow the log at their own pace. Tables that are missing, damaged or older than the log are
 //     rebuilt from another replica's, while the log goes on.
-//   - leadership: the time in which raft takes a member for the leader. Tenure: the part of that in which one start of the MDT serves.
+//   - leadership: the time in which raft takes a member for the leader. Serving term: the part of that in which one start of the MDT serves.
 //   - lease: a leader may answer clients for a second from when it asked a majority whether it still leads.
 //   - release: an entry by which a leader says that it has stopped answering, so that its successor need not wait out the lease.
 //   - report: what a replica tells each other one of itself, a few times a second.
@@ -30,12 +30,12 @@
 // The last byte of an entry says what the bytes before it are: 1 a boltdev.Entry, 2 a command as JSON. A change of members has the member as
 // JSON for its context. conn.go has the protocol between replicas.
 //
-// Invariant: at most one replica answers clients. A tenure begins with an entry, which is proposed only after the lease of the tenure before has
+// Invariant: at most one replica answers clients. A serving term begins with an entry, which is proposed only after the lease of the serving term before has
 // been released or has run out.
 //
-// Invariant: a transno is reported committed only when a majority has flushed it, and a tenure's tables hold every committed one.
+// Invariant: a transno is reported committed only when a majority has flushed it, and a serving term's tables hold every committed one.
 //
-// Invariant: no transno is given twice. The entry that begins a tenure raises the start count.
+// Invariant: no transno is given twice. The entry that begins a serving term raises the start count.
 //
 // Invariant: a replica that has lost any part of its log never votes under that member number again, if it or a
 // member that it reaches knows of the loss. Only a failed checksum or a witness proves a loss: an I/O error does not.

@@ -46,7 +46,7 @@ func (n *node) followLocked(lead memberID) {
 	n.tellLocked()
 }
 
-// causeLocked says why this member's tenure follows the last one.
+// causeLocked says why this member's serving term follows the last one.
 func (n *node) causeLocked() string {
 	last := n.state.member(n.state.Serving)
 	switch {
@@ -177,7 +177,7 @@ func (n *node) successor() member {
 	return n.successorLocked()
 }
 
-// transfer makes another voter the leader, and waits until some other tenure has begun, since that may need this member's vote and log.
+// transfer makes another voter the leader, and waits until some other serving term has begun, since that may need this member's vote and log.
 func (n *node) transfer(to member) {
 	ctx, cancel := context.WithTimeout(n.ctx, 2*electionTicks*n.o.tick)
 	defer cancel()

@@ -51,7 +51,7 @@ func (n *node) diskLocked() (state membership.DiskState, flush time.Duration) {
 }
 
 // yieldLocked passes on the lead of a member with a sick disk. That needs neither the disk nor the Group's goroutine,
-// which may be waiting for it. The tenure ends as if the leader had crashed.
+// which may be waiting for it. The serving term ends as if the leader had crashed.
 func (n *node) yieldLocked() {
 	own, to := n.reportLocked(n.id), n.successorLocked()
 	canVote := func(m member) bool { return n.hearsLocked(m) && n.reportLocked(m.ID).Flush < electionTicks*n.o.tick }

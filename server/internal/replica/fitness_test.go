@@ -104,8 +104,8 @@ func TestLeaderWithASickDiskHandsOver(t *testing.T) {
 				stop()
 				h.disk.repair()
 				s.awaitHealthy()
-				if len(s.tenures) != 2 {
-					t.Errorf("%d tenures", len(s.tenures))
+				if len(s.servingTerms) != 2 {
+					t.Errorf("%d tenures", len(s.servingTerms))
 				}
 			})
 		})
@@ -175,8 +175,8 @@ func TestNobodyIsThrownOutIfAllDisksAreSlow(t *testing.T) {
 		s.commit(mixed(2)...)
 		slowDown(0)
 		s.awaitHealthy()
-		if len(s.tenures) != 1 {
-			t.Errorf("%d tenures", len(s.tenures))
+		if len(s.servingTerms) != 1 {
+			t.Errorf("%d tenures", len(s.servingTerms))
 		}
 		s.hosts[0].crash()
 		slowDown(3 * time.Second)
@@ -229,23 +229,23 @@ func TestFullDisksCostNoErrorAndNoMajority(t *testing.T) {
 			}
 		})
 		s.storeMarker()
-		_, tenure := s.leader()
+		_, servingTerm := s.leader()
 		synctest.Wait()
 		if err := os.WriteFile(disk+"/filler", make([]byte, 32<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
 			t.Fatalf("filling the disk: %v", err)
 		}
-		_, _ = tenure.Device.Statfs() // The device notices before the group does.
-		if err := tenure.Device.Throttle(t.Context(), false); errors.Is(err, store.ErrNoSpace) || tenure.Pass() {
+		_, _ = servingTerm.Device.Statfs() // The device notices before the group does.
+		if err := servingTerm.Device.Throttle(t.Context(), false); errors.Is(err, store.ErrNoSpace) || servingTerm.Pass() {
 			t.Errorf("a client can get %v", err)
 		}
 		s.awaitFinding(s.hosts[0], "full disk")
 		must(t, s.hosts[1].g.Transfer(t.Context(), "mds1"))
 		s.hosts[2].stop() // Each commit needs the full disk now.
-		_, tenure = s.leader()
+		_, servingTerm = s.leader()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		for range 200 {
-			must(t, tenure.Device.WaitCommitted(ctx, s.publish(tenure, put("large", strings.Repeat("x", 20<<10)))))
+			must(t, servingTerm.Device.WaitCommitted(ctx, s.publish(servingTerm, put("large", strings.Repeat("x", 20<<10)))))
 		}
 		s.hosts[0].crash()
 		s.hosts[0].start()

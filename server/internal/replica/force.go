@@ -15,7 +15,7 @@ import (
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// forceStarts is how far a force raises the start count: the lost replicas may have begun tenures that this one never heard of. It is
+// forceStarts is how far a force raises the start count: the lost replicas may have begun serving terms that this one never heard of. It is
 // less than a restore adds, so that a forgotten replica that is forced does not displace a restored MDT.
 const forceStarts = 256
 
@@ -27,10 +27,10 @@ func (g *Group) Force(ctx context.Context) error {
 			err = g.checkSurvivors(ctx)
 		}
 		if err == nil {
-			err = g.order(g.forces, order{ctx: ctx})
+			err = g.submit(g.forces, task{ctx: ctx})
 		}
 		if n := g.node.Load(); err == nil && n != nil {
-			return n.await(ctx, func() bool { return g.tenure.Load() != nil })
+			return n.await(ctx, func() bool { return g.servingTerm.Load() != nil })
 		}
 		if err != errNotLeader {
 			return err
@@ -166,8 +166,8 @@ func (g *Group) checkForce() error {
 	return nil
 }
 
-// force carries out an order. Its own error ends the replica.
-func (g *Group) force(o order) (err error) {
+// force carries out a task. Its own error ends the replica.
+func (g *Group) force(o task) (err error) {
 	id, n := g.identity(), g.node.Load()
 	refusal := g.checkForce()
 	if err := g.tables.open(id); err != nil && refusal == nil {

@@ -19,15 +19,15 @@ const (
 // format is the highest that the group's entries may have. It never falls.
 func (s *state) format() uint64 { return cmp.Or(s.Format, formatUnstated) }
 
-// Format is the highest format that every replica can apply. It can rise during the tenure, and never falls.
-func (t *Tenure) Format() uint64 {
+// Format is the highest format that every replica can apply. It can rise during the serving term, and never falls.
+func (t *ServingTerm) Format() uint64 {
 	t.n.mu.Lock()
 	defer t.n.mu.Unlock()
 	return t.n.state.format()
 }
 
 // AllKnowExclusiveLeases reports whether every member has last said that it would take them back, should it come to lead.
-func (t *Tenure) AllKnowExclusiveLeases() bool {
+func (t *ServingTerm) AllKnowExclusiveLeases() bool {
 	t.n.mu.Lock()
 	defer t.n.mu.Unlock()
 	return !slices.ContainsFunc(t.n.state.Members, func(m member) bool { return !t.n.reportLocked(m.ID).ExclusiveLeases })

@@ -21,8 +21,8 @@ func TestFormatRisesWhenAllReplicasKnowIt(t *testing.T) {
 		for _, h := range s.hosts {
 			h.stop()
 			time.Sleep(5 * time.Second)
-			if _, tenure := s.leader(); tenure.Format() != formatUnstated {
-				t.Fatalf("format %d before %s is upgraded", tenure.Format(), h.o.Name)
+			if _, servingTerm := s.leader(); servingTerm.Format() != formatUnstated {
+				t.Fatalf("format %d before %s is upgraded", servingTerm.Format(), h.o.Name)
 			}
 			h.o.format = Format
 			h.o.Device.Specs = append(slices.Clone(h.o.Device.Specs), store.Spec{Name: "added"})
@@ -37,9 +37,9 @@ func TestFormatRisesWhenAllReplicasKnowIt(t *testing.T) {
 			}
 			s.compare()
 		}
-		_, tenure := s.leader()
-		if tenure.Format() != tenure.Device.Format() {
-			t.Errorf("the group has format %d, its database %d", tenure.Format(), tenure.Device.Format())
+		_, servingTerm := s.leader()
+		if servingTerm.Format() != servingTerm.Device.Format() {
+			t.Errorf("the group has format %d, its database %d", servingTerm.Format(), servingTerm.Device.Format())
 		}
 		old := s.newHost()
 		old.o.format, old.o.Seeds = formatUnstated, []string{"mds0"}

@@ -29,9 +29,9 @@ import (
 
 // Service is what runs on the leader.
 type Service interface {
-	// Start starts it for a tenure. Stop follows, also after an error.
-	Start(*Tenure) error
-	// Stop stops it. The tenure has ended, and the device may have stopped.
+	// Start starts it for a serving term. Stop follows, also after an error.
+	Start(*ServingTerm) error
+	// Stop stops it. The serving term has ended, and the device may have stopped.
 	Stop()
 	// Foundation is asked by an MDS alone when the first replica wants to join. If only OSTs are missing for that,
 	// the Secret comes with the error.
@@ -45,7 +45,7 @@ type Service interface {
 // Foundation is what an MDS alone brings into its group.
 type Foundation struct {
 	Device *boltdev.Device
-	// Starts is a start count that later tenures must exceed.
+	// Starts is a start count that later serving terms must exceed.
 	Starts uint64
 	// Secret is given to every replica.
 	Secret []byte
@@ -103,13 +103,13 @@ func (o *Options) tableNames() (names []string) {
 
 // Group is one process's part in a group of replicas. An MDS alone has one too, which does nothing until a replica asks to join.
 type Group struct {
-	o      Options
-	dir    string
-	lock   *os.File // of dir; nil while alone
-	tables tables
-	node   atomic.Pointer[node]   // nil while alone, without a log, and after the end
-	tenure atomic.Pointer[Tenure] // nil unless the Service runs
-	clock  groupClock
+	o           Options
+	dir         string
+	lock        *os.File // of dir; nil while alone
+	tables      tables
+	node        atomic.Pointer[node]        // nil while alone, without a log, and after the end
+	servingTerm atomic.Pointer[ServingTerm] // nil unless the Service runs
+	clock       groupClock
 	// process tells this Group's replies from those of a copy of its directory.
 	process     uint64
 	watchdog    atomic.Pointer[watchdog.Watchdog] // nil while alone
@@ -125,8 +125,8 @@ type Group struct {
 
 	// The Group's goroutine takes these when it can act on them.
 	handOvers chan handOver
-	foundings chan order
-	forces    chan order
+	foundings chan task
+	forces    chan task
 
 	tellMu   longlock.Mutex // held during Service.Changed
 	saveMu   sync.Mutex     // held while the identity is written
@@ -170,7 +170,7 @@ func Open(o Options) (*Group, error) {
 }
 
 func newGroup(o Options) *Group {
-	g := &Group{o: o, dir: filepath.Join(o.Device.Dir, DirName), handOvers: make(chan handOver), foundings: make(chan order), forces: make(chan order)}
+	g := &Group{o: o, dir: filepath.Join(o.Device.Dir, DirName), handOvers: make(chan handOver), foundings: make(chan task), forces: make(chan task)}
 	g.o.Device.Stats = o.Device.Stats.Scope()
 	g.tables.o = &g.o
 	g.handlers = map[string]Handler{verbJoin: Handle(g.serveJoin), verbTransfer: Handle(g.serveTransfer), verbRemove: Handle(g.serveRemove)}

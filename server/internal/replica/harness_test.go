@@ -49,12 +49,12 @@ type sim struct {
 	net   network
 	hosts []*host
 
-	mu        sync.Mutex
-	tenures   []*Tenure
-	inherited []store.Transno // the last transno that each tenure began with
-	history   []transaction   // what the newest tenure must have
-	given     map[store.Transno]bool
-	committed store.Transno
+	mu           sync.Mutex
+	servingTerms []*ServingTerm
+	inherited    []store.Transno // the last transno that each serving term began with
+	history      []transaction   // what the newest serving term must have
+	given        map[store.Transno]bool
+	committed    store.Transno
 }
 
 type transaction struct {
@@ -188,11 +188,11 @@ func (h *host) isolate() {
 	}
 }
 
-func (h *host) Start(t *Tenure) error {
+func (h *host) Start(t *ServingTerm) error {
 	s, last := h.s, t.Device.Last()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, old := range s.tenures {
+	for _, old := range s.servingTerms {
 		if old.l.leased() && old.Pass() {
 			s.t.Errorf("%s begins a term while member %d passes its gate", h.o.Name, old.n.id)
 		}
@@ -204,12 +204,12 @@ func (h *host) Start(t *Tenure) error {
 		s.t.Errorf("%s begins at transno %#x, and %#x was committed", h.o.Name, last, s.committed)
 	}
 	s.history = slices.DeleteFunc(s.history, func(tx transaction) bool { return tx.transno > last })
-	s.tenures, s.inherited = append(s.tenures, t), append(s.inherited, last)
-	next := len(s.tenures)
+	s.servingTerms, s.inherited = append(s.servingTerms, t), append(s.inherited, last)
+	next := len(s.servingTerms)
 	t.Device.OnCommitted(func(n store.Transno) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.committed = max(s.committed, n); next < len(s.tenures) && n > s.inherited[next] {
+		if s.committed = max(s.committed, n); next < len(s.servingTerms) && n > s.inherited[next] {
 			s.t.Errorf("%s commits transno %#x, which its successor lacks", h.o.Name, n)
 		}
 	})
@@ -248,12 +248,12 @@ func (s *sim) await(what string, reached func() bool) {
 	}
 }
 
-// leader waits for a tenure that has its lease.
-func (s *sim) leader() (h *host, t *Tenure) {
+// leader waits for a serving term that has its lease.
+func (s *sim) leader() (h *host, t *ServingTerm) {
 	s.t.Helper()
 	s.await("a leader", func() bool {
 		for _, h = range s.running() {
-			if t = h.g.tenure.Load(); t != nil && t.l.leased() && t.Pass() {
+			if t = h.g.servingTerm.Load(); t != nil && t.l.leased() && t.Pass() {
 				return true
 			}
 		}
@@ -289,7 +289,7 @@ func publish(dev *boltdev.Device, steps ...store.Step) transaction {
 }
 
 // publish also enters the transaction into the model.
-func (s *sim) publish(t *Tenure, steps ...store.Step) store.Transno {
+func (s *sim) publish(t *ServingTerm, steps ...store.Step) store.Transno {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	tx := publish(t.Device, steps...)
@@ -299,7 +299,7 @@ func (s *sim) publish(t *Tenure, steps ...store.Step) store.Transno {
 	if s.given[tx.transno] {
 		s.t.Errorf("transno %#x is given twice", tx.transno)
 	}
-	if s.given[tx.transno] = true; t == s.tenures[len(s.tenures)-1] {
+	if s.given[tx.transno] = true; t == s.servingTerms[len(s.servingTerms)-1] {
 		s.history = append(s.history, tx)
 	}
 	return tx.transno
@@ -324,17 +324,17 @@ func mixed(i int) []store.Step {
 	}
 }
 
-// load writes in every tenure that has not noticed its end, until stop is called.
+// load writes in every serving term that has not noticed its end, until stop is called.
 func (s *sim) load() (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var wait sync.WaitGroup
 	wait.Go(func() {
 		for i := 0; sleep(ctx, defaultTick); i++ {
 			s.mu.Lock()
-			tenures := s.tenures
+			servingTerms := s.servingTerms
 			s.mu.Unlock()
-			for k, t := range tenures {
-				if k < len(tenures)-1 && t.l.leased() && t.Pass() {
+			for k, t := range servingTerms {
+				if k < len(servingTerms)-1 && t.l.leased() && t.Pass() {
 					s.t.Errorf("member %d passes its gate after a later term has begun", t.n.id)
 				}
 				if t.ctx.Err() == nil && s.publish(t, mixed(i)...) != 0 && i%3 == 0 {

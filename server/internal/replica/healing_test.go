@@ -194,8 +194,8 @@ func TestFollowerHeals(t *testing.T) {
 				c.harm(t, s, h)
 				h.start()
 				s.verify()
-				if now := h.g.identity().ID; (now != id) != c.newNumber || replaced() != "mds1" || len(s.tenures) != 1 {
-					t.Errorf("member %d is now %d; rebuilt: %q; %d tenures", id, now, replaced(), len(s.tenures))
+				if now := h.g.identity().ID; (now != id) != c.newNumber || replaced() != "mds1" || len(s.servingTerms) != 1 {
+					t.Errorf("member %d is now %d; rebuilt: %q; %d tenures", id, now, replaced(), len(s.servingTerms))
 				}
 			})
 		})
@@ -204,12 +204,12 @@ func TestFollowerHeals(t *testing.T) {
 
 func TestDamagedLeaderStepsDown(t *testing.T) {
 	key := []byte("marked")
-	for name, meet := range map[string]func(*sim, *Tenure) error{
-		"get": func(_ *sim, t *Tenure) error {
+	for name, meet := range map[string]func(*sim, *ServingTerm) error{
+		"get": func(_ *sim, t *ServingTerm) error {
 			_, err := t.Device.Get(env.New(), storetest.Tails, key)
 			return err
 		},
-		"known damage": func(_ *sim, t *Tenure) (err error) {
+		"known damage": func(_ *sim, t *ServingTerm) (err error) {
 			synctest.Wait()
 			for _, stopping := range []bool{true, false} { // The first read finds no successor.
 				t.n.step(func() {
@@ -221,10 +221,10 @@ func TestDamagedLeaderStepsDown(t *testing.T) {
 			}
 			return err
 		},
-		"scan": func(_ *sim, t *Tenure) error {
+		"scan": func(_ *sim, t *ServingTerm) error {
 			return t.Device.Scan(env.New(), storetest.Tails, nil, nil, func(_, _ []byte) bool { return true })
 		},
-		"delta": func(s *sim, t *Tenure) error {
+		"delta": func(s *sim, t *ServingTerm) error {
 			return t.Device.WaitCommitted(s.net.ctx, s.publish(t, store.Step{Kind: store.Delta, Table: storetest.Tails, Key: key, Value: key}))
 		},
 	} {
@@ -263,7 +263,7 @@ func TestCompareRebuildsADifferingLeader(t *testing.T) {
 func TestCopyAndCompareUnderLoad(t *testing.T) {
 	simulate(t, 2, firstSeed(), func(t *testing.T, s *sim) {
 		for i := range 40 { // more than one slice
-			s.publish(s.tenures[0], put(fmt.Sprint("k", i*2, "-large"), strings.Repeat("x", 32<<10)))
+			s.publish(s.servingTerms[0], put(fmt.Sprint("k", i*2, "-large"), strings.Repeat("x", 32<<10)))
 		}
 		s.verify()
 		var slices atomic.Int64

@@ -171,7 +171,7 @@ func (g *Group) serveJoin(ctx context.Context, a application) (in admission, err
 			return in, err
 		}
 		var secret []byte
-		err := g.order(g.foundings, order{ctx: ctx, via: a.Via, secret: &secret})
+		err := g.submit(g.foundings, task{ctx: ctx, via: a.Via, secret: &secret})
 		if err != nil && secret != nil && a.HasOSTs {
 			return g.admitLater(a, secret), nil
 		}
@@ -179,7 +179,7 @@ func (g *Group) serveJoin(ctx context.Context, a application) (in admission, err
 			return in, err
 		}
 	}
-	t := g.tenure.Load()
+	t := g.servingTerm.Load()
 	if t == nil {
 		return in, errNotLeader
 	}
@@ -198,8 +198,8 @@ func (g *Group) admitLater(a application, secret []byte) admission {
 	}}
 }
 
-// order has the Group's goroutine do something. It fails with errNotLeader if that is busy otherwise.
-func (g *Group) order(to chan<- order, o order) error {
+// submit has the Group's goroutine do something. It fails with errNotLeader if that is busy otherwise.
+func (g *Group) submit(to chan<- task, o task) error {
 	o.done = make(chan error, 1)
 	select {
 	case to <- o:
@@ -211,7 +211,7 @@ func (g *Group) order(to chan<- order, o order) error {
 	}
 }
 
-// awaitFounding keeps an MDS alone until a replica asks to join, and then serves the first tenure of its group.
+// awaitFounding keeps an MDS alone until a replica asks to join, and then serves the first serving term of its group.
 func (g *Group) awaitFounding() error {
 	for !g.Replicated() {
 		select {
@@ -238,7 +238,7 @@ func (g *Group) awaitFounding() error {
 }
 
 // found makes a running MDS a group of one.
-func (g *Group) found(f Foundation, via string) (_ *Tenure, err error) {
+func (g *Group) found(f Foundation, via string) (_ *ServingTerm, err error) {
 	if g.lock == nil {
 		if g.lock, err = lockDir(g.dir); err != nil {
 			return nil, err
@@ -257,7 +257,7 @@ func (g *Group) found(f Foundation, via string) (_ *Tenure, err error) {
 	if err := f.Device.SetLabel(label); err != nil {
 		return nil, err
 	}
-	t := &Tenure{Device: f.Device, Founding: true, n: g.node.Load()}
+	t := &ServingTerm{Device: f.Device, Founding: true, n: g.node.Load()}
 	if err := t.n.await(g.ctx, func() bool { t.l = t.n.leading; return t.l != nil }); err != nil {
 		return nil, err
 	}

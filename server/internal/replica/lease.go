@@ -54,7 +54,7 @@ type leadership struct {
 	until   atomic.Int64 // the lease, a bootTime
 
 	changing uint64   // the index of the last change of members that was proposed; guarded by node.mu
-	awaited  bootTime // the lease that Tenure.Confirm waits for; guarded by node.mu
+	awaited  bootTime // the lease that ServingTerm.Confirm waits for; guarded by node.mu
 	serving  bool     // guarded by node.mu
 }
 

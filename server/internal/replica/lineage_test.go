@@ -15,8 +15,8 @@ const supersededReason = "a newer MDT has the OSTs"
 
 func TestSupersededGroupNeverStartsAgain(t *testing.T) {
 	withThree(t, func(t *testing.T, s *sim) {
-		_, tenure := s.leader()
-		tenure.Supersede(s.net.ctx, supersededReason)
+		_, servingTerm := s.leader()
+		servingTerm.Supersede(s.net.ctx, supersededReason)
 		for _, h := range s.hosts {
 			h.stop()
 			if _, err := Open(h.o); err == nil || !strings.Contains(err.Error(), supersededReason) {
@@ -28,9 +28,9 @@ func TestSupersededGroupNeverStartsAgain(t *testing.T) {
 
 func TestDeposedLeaderIsNotSuperseded(t *testing.T) {
 	withThree(t, func(t *testing.T, s *sim) {
-		h, tenure := s.leader()
+		h, servingTerm := s.leader()
 		h.isolate()
-		tenure.Supersede(s.net.ctx, supersededReason)
+		servingTerm.Supersede(s.net.ctx, supersededReason)
 		if _, err := os.Stat(h.path(DirName + "/" + supersededName)); err == nil {
 			t.Error("a leader without a majority has ended for good")
 		}
@@ -53,7 +53,7 @@ func TestGroupsOfOneMDTDoNotMix(t *testing.T) {
 func TestDeltaOnADamagedKeyIsNeverLeftOut(t *testing.T) {
 	withThree(t, func(t *testing.T, s *sim) {
 		s.storeMarker()
-		h, tenure := s.leader()
+		h, servingTerm := s.leader()
 		setStopping := func(on bool) {
 			for _, other := range s.hosts {
 				other.g.tables.update(func() { other.g.tables.own.Stopping = on })
@@ -63,8 +63,8 @@ func TestDeltaOnADamagedKeyIsNeverLeftOut(t *testing.T) {
 		}
 		setStopping(true) // The leader has no successor.
 		h.flip("meta.db")
-		n := s.publish(tenure, store.Step{Kind: store.Delta, Table: storetest.Tails, Key: []byte("marked"), Value: []byte("!")})
-		if tenure.Device.WaitCommitted(s.net.ctx, n) == nil {
+		n := s.publish(servingTerm, store.Step{Kind: store.Delta, Table: storetest.Tails, Key: []byte("marked"), Value: []byte("!")})
+		if servingTerm.Device.WaitCommitted(s.net.ctx, n) == nil {
 			t.Error("the transaction is committed without its delta")
 		}
 		setStopping(false)

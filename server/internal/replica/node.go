@@ -287,7 +287,7 @@ func (n *node) commit(ctx context.Context, l *leadership, propose func() error) 
 		if !errors.Is(err, raft.ErrProposalDropped) {
 			break
 		}
-		// raft takes nothing during a transfer of the lead. If that fails, the tenure goes on.
+		// raft takes nothing during a transfer of the lead. If that fails, the serving term goes on.
 		if !sleep(ctx, n.o.tick/10) {
 			return errNotLeader
 		}

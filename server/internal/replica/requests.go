@@ -113,7 +113,7 @@ func (g *Group) serveAsLeader(ctx context.Context, verb string, in json.RawMessa
 	g.mu.Lock()
 	h := g.handlers[verb]
 	g.mu.Unlock()
-	if t := g.tenure.Load(); g.Replicated() && (t == nil || !t.Pass()) {
+	if t := g.servingTerm.Load(); g.Replicated() && (t == nil || !t.Pass()) {
 		return nil, errNotLeader
 	}
 	if h == nil {

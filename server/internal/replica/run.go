@@ -11,8 +11,8 @@ import (
 	"github.com/strakefs/strake/server/internal/raftlog"
 )
 
-// order asks the Group's goroutine for something.
-type order struct {
+// task asks the Group's goroutine for something.
+type task struct {
 	ctx    context.Context
 	via    string     // of a founding: application.Via
 	secret *[]byte    // of a founding: receives Foundation.Secret

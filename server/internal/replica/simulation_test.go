@@ -34,7 +34,7 @@ func TestSimulation(t *testing.T) {
 				n.calm()
 				stop()
 				s.verify()
-				t.Logf("%d tenures, %d of %d transactions kept", len(s.tenures), len(s.history), len(s.given))
+				t.Logf("%d tenures, %d of %d transactions kept", len(s.servingTerms), len(s.history), len(s.given))
 			})
 		})
 	}
@@ -67,7 +67,7 @@ func (n *nemesis) calm() {
 
 func (n *nemesis) strike(kind string) {
 	victim := n.members[n.random.IntN(len(n.members))]
-	leads := slices.IndexFunc(n.members, func(h *host) bool { return h.g != nil && h.g.tenure.Load() != nil })
+	leads := slices.IndexFunc(n.members, func(h *host) bool { return h.g != nil && h.g.servingTerm.Load() != nil })
 	if n.random.IntN(3) > 0 && leads >= 0 && kind != "transfer" {
 		victim = n.members[leads]
 	}

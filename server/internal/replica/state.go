@@ -42,7 +42,7 @@ type state struct {
 	Starts  uint64        `json:"starts"`
 	Transno store.Transno `json:"transno"`
 	Format  uint64        `json:"format,omitempty"`
-	// Serving is the member of the last tenure, or 0 if that has been released, for the reason in Released.
+	// Serving is the member of the last serving term, or 0 if that has been released, for the reason in Released.
 	Serving  memberID `json:"serving,omitempty"`
 	Released string   `json:"released,omitempty"`
 	// Forced counts the forces. After one, LostSince is from when on commits may be missing, until the MDT has taken note.
@@ -63,7 +63,7 @@ const (
 
 // command changes the state. An empty one only proves that its proposer leads.
 type command struct {
-	// Begin is the member whose tenure begins, with a start count above that of the state and above Starts.
+	// Begin is the member whose serving term begins, with a start count above that of the state and above Starts.
 	Begin    memberID            `json:"begin,omitempty"`
 	Starts   uint64              `json:"starts,omitempty"`
 	Election membership.Election `json:"election,omitzero"`
@@ -106,7 +106,7 @@ func (s *state) apply(e *pb.Entry) (change *pb.ConfChange, err error) {
 	case e.Data[n] == entryCommand:
 		var c command
 		if err = json.Unmarshal(e.Data[:n], &c); err == nil {
-			s.obey(c)
+			s.execute(c)
 			err = s.checkFormat(Format)
 		}
 	default:
@@ -131,7 +131,7 @@ func (s *state) change(kind pb.ConfChangeType, m member) {
 	}
 }
 
-func (s *state) obey(c command) {
+func (s *state) execute(c command) {
 	switch {
 	case c.Begin != 0:
 		s.Serving = c.Begin

@@ -132,7 +132,7 @@ func (t *tables) distrust(why string) {
 	}
 }
 
-// open opens the database of a member, unless it is open. The error is one that no rebuild mends.
+// open opens the database of a member, unless it is open. The error is one that no rebuild repairs.
 func (t *tables) open(id identity) error {
 	if t.device() != nil {
 		return nil

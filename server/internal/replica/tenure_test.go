@@ -55,14 +55,14 @@ func TestGateHoldsWithoutTheLease(t *testing.T) {
 
 func TestConfirmDoesNotTrustTheLease(t *testing.T) {
 	withThree(t, func(t *testing.T, s *sim) {
-		h, tenure := s.leader()
-		must(t, tenure.Confirm(t.Context()))
+		h, servingTerm := s.leader()
+		must(t, servingTerm.Confirm(t.Context()))
 		h.isolate()
 		time.Sleep(defaultTick)
-		if !tenure.Pass() {
+		if !servingTerm.Pass() {
 			t.Fatal("the lease has run out early")
 		}
-		if tenure.Confirm(t.Context()) == nil {
+		if servingTerm.Confirm(t.Context()) == nil {
 			t.Error("a leader that reaches nobody is confirmed")
 		}
 	})
@@ -79,7 +79,7 @@ func TestSuccessorWaitsOutTheLeaseUnlessReleased(t *testing.T) {
 		s.settle()
 		h.isolate()
 		s.net.reset("mds1") // The others elect at once, and mds1 notices nothing.
-		var next *Tenure
+		var next *ServingTerm
 		s.await("a successor", func() bool { _, next = s.leader(); return next != old })
 		if until := bootTime(old.l.until.Load()); next.l.elected >= until || h.o.Uptime() < until {
 			t.Errorf("elected at %v and serving at %v: want the end of the old lease, %v, in between", next.l.elected, h.o.Uptime(), until)
@@ -98,7 +98,7 @@ func TestEventOfALeaderThatDiedIsTrouble(t *testing.T) {
 		succession := func(end func(leader *host)) stats.Event {
 			leader, old := s.leader()
 			end(leader)
-			var next *Tenure
+			var next *ServingTerm
 			s.await("a successor", func() bool {
 				leader, next = s.leader()
 				return next != old

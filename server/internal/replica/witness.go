@@ -11,7 +11,7 @@ import (
 	"github.com/strakefs/strake/server/internal/raftlog"
 )
 
-// raft is safe only if no member forgets a vote or an entry, and none exists twice. A directory that was put back or
+// raft is safe only if no member forgets a vote or an entry, and none exists twice. A directory that was rolled back or
 // copied cannot know that by itself, so the members are each other's witnesses: each remembers how far the others'
 // logs have come, and tells them whenever a stream begins.
 
@@ -33,7 +33,7 @@ type progress struct {
 }
 
 // outdates reports whether what a witness has seen is missing from a log that an incarnation opened at start, and that
-// is at now. The incarnation is the same if a virtual machine was put back with its memory.
+// is at now. The incarnation is the same if a virtual machine was rolled back with its memory.
 func (seen progress) outdates(start progress, now raftlog.Position) bool {
 	if seen.Incarnation == start.Incarnation {
 		return seen.Position > now

@@ -41,11 +41,11 @@ func TestRolledBackReplicaJoinsAnew(t *testing.T) {
 					time.Sleep(time.Second)
 					h.putBack(old)
 					must(t, s.hosts[2].g.Transfer(t.Context(), "mds2"))
-					_, tenure := s.leader()
+					_, servingTerm := s.leader()
 					h.start()
 					s.awaitFinding(h, "put back")
 					s.verify()
-					if !tenure.Pass() {
+					if !servingTerm.Pass() {
 						t.Error("it has deposed the leader")
 					}
 				}
@@ -68,7 +68,7 @@ func TestRolledBackReplicaElectsNobody(t *testing.T) {
 		h.start()
 		witness.start()
 		time.Sleep(10 * time.Second)
-		if len(s.tenures) != 1 {
+		if len(s.servingTerms) != 1 {
 			t.Fatal("a leader without the last commit was elected")
 		}
 		leader.start()
@@ -165,8 +165,8 @@ func TestClonedReplicaIsRefused(t *testing.T) {
 				}
 				clone.start()
 				s.awaitFinding(h, "exists twice")
-				if len(s.tenures) != 1 || new(clone.g.Status()).Leads() {
-					t.Errorf("%d tenures; the clone reports %+v", len(s.tenures), clone.g.Status())
+				if len(s.servingTerms) != 1 || new(clone.g.Status()).Leads() {
+					t.Errorf("%d tenures; the clone reports %+v", len(s.servingTerms), clone.g.Status())
 				}
 				h.crash()
 				time.Sleep(5 * time.Second)
@@ -222,8 +222,8 @@ func TestForceIsRefusedBesideABetterSurvivor(t *testing.T) {
 					t.Fatalf("forcing the worse survivor: %v", err)
 				}
 				must(t, better.g.Force(t.Context()))
-				if _, tenure := s.leader(); tenure.Device.Last() != last {
-					t.Errorf("it has transno %#x, want %#x", tenure.Device.Last(), last)
+				if _, servingTerm := s.leader(); servingTerm.Device.Last() != last {
+					t.Errorf("it has transno %#x, want %#x", servingTerm.Device.Last(), last)
 				}
 			})
 		})
@@ -237,8 +237,8 @@ func TestFollowerCatchesUpFromTheLeadersDisk(t *testing.T) {
 		s.storeMarker()
 		replaced := s.watchDatabases()
 		s.hosts[1].stop()
-		_, tenure := s.leader()
-		for missed := tenure.n.view().Index + 1; tenure.n.log.InMemory(missed); {
+		_, servingTerm := s.leader()
+		for missed := servingTerm.n.view().Index + 1; servingTerm.n.log.InMemory(missed); {
 			s.commit(put("large", strings.Repeat("x", 1<<20)))
 		}
 		s.hosts[1].start()

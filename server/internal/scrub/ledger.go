@@ -36,7 +36,7 @@ const (
 	KindRecord   Kind = "record"   // a record of the file in the database is damaged or lost
 	KindSpliced  Kind = "spliced"  // after a restore, the file's first bytes are older than the rest
 	KindSnapshot Kind = "snapshot" // bytes that only a snapshot has are damaged or missing
-	KindOutdated Kind = "outdated" // the OST was put back to a state that may lack changes of the object
+	KindOutdated Kind = "outdated" // the OST was rolled back to a state that may lack changes of the object
 )
 
 // Key identifies an entry. A target has one entry for each file or object and kind, however many blocks are damaged.

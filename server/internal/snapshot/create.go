@@ -243,9 +243,9 @@ func (a *attempt) cut(ctx context.Context) error {
 	m, epoch := a.m, a.snapshot.Epoch
 	m.catalog.TakeSwapped()
 	began := time.Now()
-	order := m.osts.beginCut()
+	announcement := m.osts.beginCut()
 	err := a.tellAll(ctx, holdWait, func(o *osp.OSP) *wirepb.SnapshotRequest {
-		q := m.osts.request(order, o.Index())
+		q := m.osts.request(announcement, o.Index())
 		q.Verb = wirepb.SnapshotRequest_HOLD
 		q.Epoch = uint32(epoch)
 		return q

@@ -7,7 +7,7 @@
 //
 //   - attempt: one try at a cut, with an epoch of its own.
 //   - pending: cut, but not stored or shown yet. A pending snapshot is forgotten when the MDT stops.
-//   - order: the list of snapshots as the OSTs are told it. Its serial rises with each change.
+//   - announcement: the list of snapshots as the OSTs are told it. Its serial rises with each change.
 //   - gone: brought back by a restore, although it was destroyed after the backup. Only its name is kept.
 //   - keeper: an inode without a name, which has the objects of a removed or emptied file while a snapshot needs them.
 //

@@ -40,8 +40,8 @@ const (
 // keyConfirmed is the key in the book whose value has, as JSON, the highest epoch that each OST has confirmed.
 const keyConfirmed = 'a'
 
-// order is the list of snapshots at one moment.
-type order struct {
+// announcement is the list of snapshots at one moment.
+type announcement struct {
 	serial     uint64
 	list       *history.List
 	keepOthers bool
@@ -60,9 +60,9 @@ type osts struct {
 	// markGone is told of a snapshot that an OST has dropped since that backup.
 	markGone func(fid.Epoch) error
 
-	mu    sync.Mutex
-	order order // guarded by mu
-	// cutting says that OSTs may have a cut that the list lacks, so the order must not change; guarded by mu
+	mu           sync.Mutex
+	announcement announcement // guarded by mu
+	// cutting says that OSTs may have a cut that the list lacks, so the announcement must not change; guarded by mu
 	cutting   bool
 	confirmed map[layout.OSTIndex]fid.Epoch // guarded by mu
 	unsaved   bool                          // confirmed has changed; guarded by mu
@@ -82,7 +82,7 @@ type ostState struct {
 func newOSTs(life context.Context, o *Options, markGone func(fid.Epoch) error) (*osts, error) {
 	s := &osts{
 		life: life, o: o, book: o.MDT.Catalog().Book, wake: make(chan struct{}, 1), markGone: markGone,
-		order: order{serial: o.Starts << store.CountBits}, confirmed: map[layout.OSTIndex]fid.Epoch{}, states: map[*osp.OSP]*ostState{},
+		announcement: announcement{serial: o.Starts << store.CountBits}, confirmed: map[layout.OSTIndex]fid.Epoch{}, states: map[*osp.OSP]*ostState{},
 	}
 	if backup, restored := o.OSTs.Restored(); restored {
 		for _, snapshot := range o.MDT.Catalog().List().Shown() {
@@ -105,17 +105,17 @@ func (s *osts) reorder() {
 	defer s.mu.Unlock()
 	if !s.cutting {
 		list := s.o.MDT.Catalog().List()
-		s.order = order{serial: s.order.serial + 1, list: list, keepOthers: restored || list.Damaged}
+		s.announcement = announcement{serial: s.announcement.serial + 1, list: list, keepOthers: restored || list.Damaged}
 		handover.Wake(s.wake)
 	}
 }
 
-// beginCut returns the order that goes with a cut. It overtakes the present one. endCut must follow.
-func (s *osts) beginCut() order {
+// beginCut returns the announcement that goes with a cut. It overtakes the present one. endCut must follow.
+func (s *osts) beginCut() announcement {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cutting = true
-	o := s.order
+	o := s.announcement
 	o.serial++
 	return o
 }
@@ -123,8 +123,8 @@ func (s *osts) beginCut() order {
 func (s *osts) endCut() {
 	s.mu.Lock()
 	s.cutting = false
-	s.order.serial += 2 // It overtakes that of beginCut.
-	s.order.list = s.o.MDT.Catalog().List()
+	s.announcement.serial += 2 // It overtakes that of beginCut.
+	s.announcement.list = s.o.MDT.Catalog().List()
 	s.mu.Unlock()
 	handover.Wake(s.wake)
 }
@@ -139,8 +139,8 @@ func (s *osts) highest() (highest fid.Epoch) {
 	return highest
 }
 
-// request is an order as one OST is told it.
-func (s *osts) request(o order, ost layout.OSTIndex) *wirepb.SnapshotRequest {
+// request is an announcement as one OST is told it.
+func (s *osts) request(o announcement, ost layout.OSTIndex) *wirepb.SnapshotRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	q := &wirepb.SnapshotRequest{Serial: o.serial, KeepOthers: o.keepOthers, Restored: uint32(s.restored)}
@@ -246,7 +246,7 @@ func (s *osts) run() {
 		changed := s.o.OSTs.Changed()
 		_, restored := s.o.OSTs.Restored()
 		s.mu.Lock()
-		outdated, unsaved := s.order.keepOthers != (restored || s.order.list.Damaged), s.unsaved && !s.cutting
+		outdated, unsaved := s.announcement.keepOthers != (restored || s.announcement.list.Damaged), s.unsaved && !s.cutting
 		s.mu.Unlock()
 		if outdated {
 			s.reorder()
@@ -280,7 +280,7 @@ func (s *osts) claim(o *osp.OSP) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := s.stateLocked(o)
-	behind := !st.failed && (st.serial != s.order.serial || st.instance != is.Instance)
+	behind := !st.failed && (st.serial != s.announcement.serial || st.instance != is.Instance)
 	nothingDue := !behind && (st.next.IsZero() || time.Now().Before(st.next))
 	if !is.Up || st.busy || s.cutting || nothingDue {
 		return false
@@ -300,16 +300,16 @@ func (s *osts) follow(o *osp.OSP) {
 	switch {
 	case err != nil:
 		st.next = time.Now().Add(followRetry / 2)
-	case st.serial != s.order.serial:
+	case st.serial != s.announcement.serial:
 		handover.Wake(s.wake)
-	case len(s.order.list.All) > 0 || len(st.usage) > 0:
+	case len(s.announcement.list.All) > 0 || len(st.usage) > 0:
 		st.next = time.Now().Add(usageEvery)
 	}
 }
 
 func (s *osts) tell(ctx context.Context, o *osp.OSP, wait time.Duration) error {
 	s.mu.Lock()
-	now := s.order
+	now := s.announcement
 	s.mu.Unlock()
 	return s.send(ctx, o, wait, s.request(now, o.Index()))
 }

@@ -219,7 +219,7 @@ func (s *Store) removeStrayFiles(e *env.Env) (err error) {
 	return errors.Join(err, walked)
 }
 
-// reportVoid lists the objects with void versions as damaged, so that the healer mends them before anybody reads them.
+// reportVoid lists the objects with void versions as damaged, so that the healer repairs them before anybody reads them.
 func (s *Store) reportVoid(e *env.Env, st *state) error {
 	if len(st.losses) == 0 && !slices.ContainsFunc(st.cuts, func(c Cut) bool { return c.Part != Confirmed }) {
 		return nil

@@ -236,7 +236,7 @@ func TestPatchKeepsOlderVersions(t *testing.T) {
 	r.cut()
 	newest := r.cut()
 	r.then[newest] = bytes.Repeat([]byte{2}, blockBytes)
-	must(t, r.Mend(env.New(), r.id, func(m Mender) error {
+	must(t, r.Repair(env.New(), r.id, func(m Repairer) error {
 		blocks, err := m.Range(0)
 		if err != nil {
 			return err

@@ -8,7 +8,7 @@
 //   - busy: the block device completes writes at a rate that a sick disk does not reach.
 //   - stalled: a step through which a probe has waited although the disk was not busy.
 //
-// A full disk is sound. The verdict is about one disk: whoever acts on Slow must first see that another disk is better.
+// A full disk is sound. The state is about one disk: whoever acts on Slow must first see that another disk is better.
 //
 // Invariant: only the probe's goroutine touches the disk. Nothing waits for that goroutine without a bound.
 package watchdog

@@ -123,7 +123,7 @@ func (w *Watchdog) stepLoop(ctx context.Context) {
 	defer close(w.stepsEnded)
 	defer close(w.start)
 	defer w.load.close()
-	v := verdict{stepwise: w.o.Stepwise}
+	v := classifier{stepwise: w.o.Stepwise}
 	var last result
 	running := false
 	for step := 0; ; step++ {

@@ -71,7 +71,7 @@ func TestStates(t *testing.T) {
 }
 
 func TestDiskThatHangsAgainAndAgainIsNeverSound(t *testing.T) {
-	var v verdict
+	var v classifier
 	for step := range 1000 {
 		thawed := step%28 == 27
 		if v.step(signs{waiting: !thawed, busy: thawed}) == Sound && step >= hungSteps {
@@ -116,7 +116,7 @@ func TestProbeFollowsItsDirectory(t *testing.T) {
 
 func TestWriteThatHangsOnABusyDiskIsFound(t *testing.T) {
 	for stepwise, wantSeconds := range map[bool]int{true: 24, false: 120} {
-		v, steps := verdict{stepwise: stepwise}, 0
+		v, steps := classifier{stepwise: stepwise}, 0
 		for steps < 1000 && v.step(signs{busy: true, work: 1}) != Hung {
 			steps++
 		}

@@ -92,7 +92,7 @@ func (l *Log) registerText(text string) (string, error) {
 	return l.Register(name, mask)
 }
 
-// UsersText lists the users in the field's form.
+// UsersText lists the users in Lustre's form.
 func (l *Log) UsersText() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

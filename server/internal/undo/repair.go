@@ -16,18 +16,18 @@ import (
 // This file lets the healer compare and copy the versions of an object. It reads and writes blocks whatever a version's
 // size is, since an older version may read them through a newer one's images.
 
-// Mender is one object's history, held exclusively. It belongs to one goroutine.
-type Mender struct{ p *past }
+// Repairer is one object's history, held exclusively. It belongs to one goroutine.
+type Repairer struct{ p *past }
 
-// Mend calls fn with an object's history, and publishes what fn has changed. The OST's next commit covers that. The
+// Repair calls fn with an object's history, and publishes what fn has changed. The OST's next commit covers that. The
 // error is status.NotExist itself if the object does not exist.
-func (s *Store) Mend(e *env.Env, id fid.ObjectID, fn func(Mender) error) error {
+func (s *Store) Repair(e *env.Env, id fid.ObjectID, fn func(Repairer) error) error {
 	p, err := s.acquire(e, id, true)
 	if err != nil {
 		return err
 	}
 	defer p.release(true)
-	if err := fn(Mender{p}); err != nil {
+	if err := fn(Repairer{p}); err != nil {
 		return err
 	}
 	n, err := p.publish()
@@ -48,7 +48,7 @@ type Description struct {
 }
 
 // Describe describes the version of an epoch.
-func (m Mender) Describe(epoch fid.Epoch) (Description, error) {
+func (m Repairer) Describe(epoch fid.Epoch) (Description, error) {
 	c, err := m.p.cut(epoch)
 	if err != nil {
 		return Description{}, err
@@ -58,7 +58,7 @@ func (m Mender) Describe(epoch fid.Epoch) (Description, error) {
 }
 
 // Set gives versions the size, times and soundness of their descriptions. The other versions stay as they are.
-func (m Mender) Set(wanted []Description) error {
+func (m Repairer) Set(wanted []Description) error {
 	p := m.p
 	before := make([]header, len(p.state.epochs))
 	for i, epoch := range p.state.epochs {
@@ -80,7 +80,7 @@ func (m Mender) Set(wanted []Description) error {
 	return nil
 }
 
-func (m Mender) set(d *Description) {
+func (m Repairer) set(d *Description) {
 	now, _ := m.Describe(d.Epoch) // The cut exists.
 	if now.Size == d.Size && now.Mtime == d.Mtime && now.Sound == d.Sound {
 		return
@@ -94,7 +94,7 @@ func (m Mender) set(d *Description) {
 
 // NextImage is the start of the first MiB from off on that has an image for the snapshots from an epoch on, or
 // extent.EOF.
-func (m Mender) NextImage(off uint64, epoch fid.Epoch) (uint64, error) {
+func (m Repairer) NextImage(off uint64, epoch fid.Epoch) (uint64, error) {
 	index, err := m.p.s.nextSegment(m.p.e, m.p.id, off/segmentBytes, epoch)
 	if index == segmentsEnd {
 		return extent.EOF, err
@@ -110,7 +110,7 @@ type Range struct {
 }
 
 // Range reads the records of the MiB that begins at start.
-func (m Mender) Range(start uint64) (*Range, error) {
+func (m Repairer) Range(start uint64) (*Range, error) {
 	if start%segmentBytes != 0 || start >= ofd.MaxObjectBytes {
 		return nil, status.Errorf(status.Invalid, "%s: images at %d", m.p.s.o.Name, start)
 	}

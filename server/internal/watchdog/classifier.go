@@ -45,8 +45,8 @@ type signs struct {
 	work uint64
 }
 
-// verdict turns signs into a State other than Failed.
-type verdict struct {
+// classifier turns signs into a State other than Failed.
+type classifier struct {
 	stepwise bool // Options.Stepwise
 	state    State
 	// waited and stalled count steps of the probe that runs.
@@ -57,7 +57,7 @@ type verdict struct {
 	workWaited, workStalled int
 }
 
-func (v *verdict) step(s signs) State {
+func (v *classifier) step(s signs) State {
 	if s.waiting {
 		v.waited++
 	} else {

@@ -17,8 +17,8 @@ import (
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// Tenure is one start of the MDT on the leader.
-type Tenure struct {
+// ServingTerm is one start of the MDT on the leader.
+type ServingTerm struct {
 	// Device has every committed transaction, and commits through the group. The Group closes it.
 	Device *boltdev.Device
 	// Founding says that the MDT runs already: it was alone until now.
@@ -35,11 +35,11 @@ type Tenure struct {
 	full atomic.Bool // it has ended for want of room
 }
 
-// Context ends when the tenure does.
-func (t *Tenure) Context() context.Context { return t.ctx }
+// Context ends when the serving term does.
+func (t *ServingTerm) Context() context.Context { return t.ctx }
 
-// Pass implements rpc.Gate. It waits while the lease has run out and the tenure goes on.
-func (t *Tenure) Pass() bool {
+// Pass implements rpc.Gate. It waits while the lease has run out and the serving term goes on.
+func (t *ServingTerm) Pass() bool {
 	if !t.l.leased() && t.n.await(t.ctx, t.l.leased) != nil {
 		return false
 	}
@@ -47,8 +47,8 @@ func (t *Tenure) Pass() bool {
 }
 
 // Confirm returns nil when a majority has confirmed the lead anew. The lease does not prove as much on a virtual machine
-// that was put back with its clock.
-func (t *Tenure) Confirm(ctx context.Context) error {
+// that was rolled back with its clock.
+func (t *ServingTerm) Confirm(ctx context.Context) error {
 	n, l := t.n, t.l
 	wanted := n.o.Uptime() + leaseTicks*n.o.tick
 	n.step(func() {
@@ -62,14 +62,14 @@ func (t *Tenure) Confirm(ctx context.Context) error {
 }
 
 // Alone reports whether the leader is a majority by itself.
-func (t *Tenure) Alone() bool {
+func (t *ServingTerm) Alone() bool {
 	v := t.n.view()
 	return v.majority(func(m member) bool { return m.ID == t.n.id })
 }
 
 // Supersede is for a leader that learns of a newer MDT. A deposed one has nothing to do. If it still has its majority, the file system has gone
 // on without the whole group, and the replica ends for good: each restart would raise the start count, until the OSTs took it for the newest.
-func (t *Tenure) Supersede(ctx context.Context, why string) {
+func (t *ServingTerm) Supersede(ctx context.Context, why string) {
 	if t.n.command(ctx, t.l, command{}) != nil {
 		return
 	}
@@ -86,17 +86,17 @@ func (n *node) supersede(why string) {
 	n.end(errors.Join(errors.New(why), unsaved))
 }
 
-// TakenNote clears LostSince for later tenures.
-func (t *Tenure) TakenNote(ctx context.Context) error {
+// TakenNote clears LostSince for later serving terms.
+func (t *ServingTerm) TakenNote(ctx context.Context) error {
 	return t.n.command(ctx, t.l, command{Noted: true})
 }
 
 // deviceLog is the group as the leader's device sees it.
 type deviceLog struct {
-	n      *node
-	l      *leadership
-	ctx    context.Context
-	tenure *Tenure
+	n           *node
+	l           *leadership
+	ctx         context.Context
+	servingTerm *ServingTerm
 }
 
 // HandOverForRoom is asked by a device that has found its disk full.
@@ -105,8 +105,8 @@ func (d deviceLog) HandOverForRoom() bool {
 		return false
 	}
 	d.n.tables.update(func() { d.n.tables.own.Full = true })
-	d.tenure.full.Store(true)
-	d.tenure.end()
+	d.servingTerm.full.Store(true)
+	d.servingTerm.end()
 	return true
 }
 
@@ -124,7 +124,7 @@ func (d deviceLog) Replaceable() bool { return d.n.successor().ID != 0 }
 // Alone implements boltdev.Log.
 func (d deviceLog) Alone() bool { return len(d.n.view().Members) == 1 }
 
-// takeOver begins a tenure on an elected member, and returns when that has ended.
+// takeOver begins a serving term on an elected member, and returns when that has ended.
 func (g *Group) takeOver(n *node, l *leadership) {
 	if n.await(g.ctx, func() bool { return n.leading != l || n.state.Term == l.term }) != nil {
 		return
@@ -152,18 +152,18 @@ func (g *Group) takeOver(n *node, l *leadership) {
 			event.Trouble = 1
 		}
 		g.o.Stats.Note(event)
-		g.serve(&Tenure{Device: dev, LostSince: v.LostSince, Forced: v.Forced, n: n, l: l}, v.Starts)
+		g.serve(&ServingTerm{Device: dev, LostSince: v.LostSince, Forced: v.Forced, n: n, l: l}, v.Starts)
 	}
 }
 
-// handOver is why a leader ends its tenure, and for whom. The number 0 stands for whoever can take over.
+// handOver is why a leader ends its serving term, and for whom. The number 0 stands for whoever can take over.
 type handOver struct {
 	to    member
 	cause string
 }
 
-// serve runs the Service for one tenure, and leaves the tables closed.
-func (g *Group) serve(t *Tenure, starts uint64) {
+// serve runs the Service for one serving term, and leaves the tables closed.
+func (g *Group) serve(t *ServingTerm, starts uint64) {
 	n, l := t.n, t.l
 	committing, abandon := context.WithCancel(l.ctx)
 	defer abandon()
@@ -203,9 +203,9 @@ func (g *Group) serve(t *Tenure, starts uint64) {
 	g.tables.close()
 }
 
-// show tells requests and peers which tenure serves.
-func (g *Group) show(n *node, t *Tenure) {
-	g.tenure.Store(t)
+// show tells requests and peers which serving term serves.
+func (g *Group) show(n *node, t *ServingTerm) {
+	g.servingTerm.Store(t)
 	n.step(func() {
 		if n.leading != nil {
 			n.leading.serving = t != nil
@@ -215,8 +215,8 @@ func (g *Group) show(n *node, t *Tenure) {
 	})
 }
 
-// awaitEnd waits for a reason to end a tenure.
-func (g *Group) awaitEnd(t *Tenure) handOver {
+// awaitEnd waits for a reason to end a serving term.
+func (g *Group) awaitEnd(t *ServingTerm) handOver {
 	name := g.identity().Name
 	full := handOver{cause: "the disk of " + name + " was full"}
 	ticker := time.NewTicker(g.o.tick)
