@@ -187,6 +187,9 @@ func (f *FS) unlink(cancel <-chan struct{}, h *fuse.InHeader, name string, rmdir
 	if isSnapshotList(ctx, f.c, &who, f.node(h.NodeId), name) {
 		return fuse.EROFS
 	}
+	if rmdir {
+		who.FoundDir = f.cache.Names.FoundByRmdir(h, name)
+	}
 	err := f.c.Unlink(ctx, &who, f.node(h.NodeId), name, rmdir)
 	if err == nil && rmdir {
 		f.cache.Names.Removed(h, name)
@@ -222,6 +225,7 @@ func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) 
 	if isSnapshotList(ctx, f.c, &who, f.node(in.NodeId), from) || isSnapshotList(ctx, f.c, &who, f.node(in.Newdir), to) {
 		return fuse.EROFS
 	}
+	who.FoundDir = f.cache.Names.FoundByRename(in, to)
 	err := f.c.Rename(ctx, &who, &mdc.Renaming{
 		From: f.node(in.NodeId), FromName: from, To: f.node(in.Newdir), ToName: to, Flags: in.Flags,
 	})

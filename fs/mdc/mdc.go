@@ -35,6 +35,8 @@ type Caller struct {
 	Stream bool
 	// Removers, of an unlink or a rename, identifies the process for the trash; nil leaves it unknown.
 	Removers Removers
+	// FoundDir, of an rmdir or a rename, is the inode number of the directory that the kernel expects it to remove; 0 for none.
+	FoundDir uint64
 }
 
 // Identifier finds out who a calling thread is.

@@ -139,6 +139,7 @@ func (m *MDC) Unlink(ctx context.Context, c *Caller, parent fid.FID, name string
 	q.ParentSeq, q.ParentOid = uint64(parent.Seq), parent.OID
 	q.Name = append(q.Name[:0], name...)
 	q.Rmdir, q.Close = rmdir, out.Close
+	q.FoundDir = c.FoundDir
 	p := wirepb.UnlinkReplyFromVTPool()
 	defer p.ReturnToVTPool()
 	var err error
@@ -181,6 +182,7 @@ func (m *MDC) Rename(ctx context.Context, c *Caller, r *Renaming, out *Renamed) 
 	q.FromName = append(q.FromName[:0], r.FromName...)
 	q.ToName = append(q.ToName[:0], r.ToName...)
 	q.Flags, q.Close = r.Flags, out.Close
+	q.FoundDir = c.FoundDir
 	if c.Removers != nil && m.trashOn.Load() {
 		q.Remover = remover(c, r.To, "")
 	}

@@ -3,6 +3,7 @@ package mdt
 import (
 	"cmp"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -58,6 +59,13 @@ func (q *request) rename() error {
 // renameNames does a rename that has been admitted, and replies.
 func (q *request) renameNames(m *wirepb.RenameRequest, r *mdd.Rename) error {
 	if err := q.op.PrepareRename(q.ctx(), r); err != nil {
+		return err
+	}
+	var replaced fid.FID
+	if r.HasTarget {
+		replaced = r.Target.Child
+	}
+	if err := q.checkFoundDir(m.FoundDir, replaced); err != nil {
 		return err
 	}
 	if r.SameInode() {

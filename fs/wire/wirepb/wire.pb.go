@@ -8635,6 +8635,9 @@ type UnlinkRequest struct {
 	Remover *Remover `protobuf:"bytes,7,opt,name=remover,proto3" json:"remover,omitempty"`
 	// remover_omitted says that the sender takes the trash to be off. If it is on, the MDT replies EAGAIN.
 	RemoverOmitted bool `protobuf:"varint,8,opt,name=remover_omitted,json=removerOmitted,proto3" json:"remover_omitted,omitempty"`
+	// found_dir is the inode number of the directory that the sender's kernel has found under the name, or 0. If that one has been renamed
+	// since, the MDT replies ESTALE. Release 0.3.0 ignores it.
+	FoundDir uint64 `protobuf:"varint,9,opt,name=found_dir,json=foundDir,proto3" json:"found_dir,omitempty"`
 	// cancels are locks of the sender to take back first, by the server's handles (early lock cancel).
 	Cancels       []uint64 `protobuf:"fixed64,40,rep,packed,name=cancels,proto3" json:"cancels,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -8725,6 +8728,13 @@ func (x *UnlinkRequest) GetRemoverOmitted() bool {
 		return x.RemoverOmitted
 	}
 	return false
+}
+
+func (x *UnlinkRequest) GetFoundDir() uint64 {
+	if x != nil {
+		return x.FoundDir
+	}
+	return 0
 }
 
 func (x *UnlinkRequest) GetCancels() []uint64 {
@@ -8902,6 +8912,8 @@ type RenameRequest struct {
 	// close is the handle of a cached open. It is closed if the rename replaces its file.
 	Close   uint64   `protobuf:"varint,11,opt,name=close,proto3" json:"close,omitempty"`
 	Remover *Remover `protobuf:"bytes,12,opt,name=remover,proto3" json:"remover,omitempty"`
+	// found_dir is as in UnlinkRequest, for a target that is replaced.
+	FoundDir uint64 `protobuf:"varint,13,opt,name=found_dir,json=foundDir,proto3" json:"found_dir,omitempty"`
 	// cancels are locks of the sender to take back first, by the server's handles (early lock cancel).
 	Cancels       []uint64 `protobuf:"fixed64,40,rep,packed,name=cancels,proto3" json:"cancels,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -9020,6 +9032,13 @@ func (x *RenameRequest) GetRemover() *Remover {
 		return x.Remover
 	}
 	return nil
+}
+
+func (x *RenameRequest) GetFoundDir() uint64 {
+	if x != nil {
+		return x.FoundDir
+	}
+	return 0
 }
 
 func (x *RenameRequest) GetCancels() []uint64 {
@@ -17135,7 +17154,7 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"parent_oid\x18\x05 \x01(\rR\tparentOid\x12\x12\n" +
 	"\x04name\x18\x06 \x01(\fR\x04name\x12\x18\n" +
-	"\acancels\x18( \x03(\x06R\acancels\"\xad\x02\n" +
+	"\acancels\x18( \x03(\x06R\acancels\"\xca\x02\n" +
 	"\rUnlinkRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x1d\n" +
 	"\n" +
@@ -17146,7 +17165,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x05rmdir\x18\x05 \x01(\bR\x05rmdir\x12\x14\n" +
 	"\x05close\x18\x06 \x01(\x04R\x05close\x12.\n" +
 	"\aremover\x18\a \x01(\v2\x14.strake.wire.RemoverR\aremover\x12'\n" +
-	"\x0fremover_omitted\x18\b \x01(\bR\x0eremoverOmitted\x12\x18\n" +
+	"\x0fremover_omitted\x18\b \x01(\bR\x0eremoverOmitted\x12\x1b\n" +
+	"\tfound_dir\x18\t \x01(\x04R\bfoundDir\x12\x18\n" +
 	"\acancels\x18( \x03(\x06R\acancels\"m\n" +
 	"\aRemover\x12\x18\n" +
 	"\aremoval\x18\x01 \x01(\x06R\aremoval\x12\x10\n" +
@@ -17158,7 +17178,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06parent\x18\x02 \x01(\v2\x11.strake.wire.AttrR\x06parent\x12\x14\n" +
 	"\x05trash\x18\x03 \x01(\bR\x05trash\x12)\n" +
 	"\x10uncommitted_file\x18\x04 \x01(\bR\x0funcommittedFile\x12\x1a\n" +
-	"\brecovery\x18\x0f \x01(\fR\brecovery\"\x92\x03\n" +
+	"\brecovery\x18\x0f \x01(\fR\brecovery\"\xaf\x03\n" +
 	"\rRenameRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x19\n" +
 	"\bfrom_seq\x18\x02 \x01(\x06R\afromSeq\x12\x19\n" +
@@ -17172,7 +17192,8 @@ const file_wire_proto_rawDesc = "" +
 	"\fwhiteout_oid\x18\n" +
 	" \x01(\rR\vwhiteoutOid\x12\x14\n" +
 	"\x05close\x18\v \x01(\x04R\x05close\x12.\n" +
-	"\aremover\x18\f \x01(\v2\x14.strake.wire.RemoverR\aremover\x12\x18\n" +
+	"\aremover\x18\f \x01(\v2\x14.strake.wire.RemoverR\aremover\x12\x1b\n" +
+	"\tfound_dir\x18\r \x01(\x04R\bfoundDir\x12\x18\n" +
 	"\acancels\x18( \x03(\x06R\acancels\"\x8f\x02\n" +
 	"\vRenameReply\x12'\n" +
 	"\x05moved\x18\x01 \x01(\v2\x11.strake.wire.AttrR\x05moved\x12)\n" +

@@ -7273,6 +7273,11 @@ func (m *UnlinkRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xc2
 	}
+	if m.FoundDir != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FoundDir))
+		i--
+		dAtA[i] = 0x48
+	}
 	if m.RemoverOmitted {
 		i--
 		if m.RemoverOmitted {
@@ -7520,6 +7525,11 @@ func (m *RenameRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x2
 		i--
 		dAtA[i] = 0xc2
+	}
+	if m.FoundDir != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FoundDir))
+		i--
+		dAtA[i] = 0x68
 	}
 	if m.Remover != nil {
 		size, err := m.Remover.MarshalToSizedBufferVT(dAtA[:i])
@@ -21663,6 +21673,9 @@ func (m *UnlinkRequest) SizeVT() (n int) {
 	if m.RemoverOmitted {
 		n += 2
 	}
+	if m.FoundDir != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.FoundDir))
+	}
 	if len(m.Cancels) > 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(len(m.Cancels)*8)) + len(m.Cancels)*8
 	}
@@ -21766,6 +21779,9 @@ func (m *RenameRequest) SizeVT() (n int) {
 	if m.Remover != nil {
 		l = m.Remover.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.FoundDir != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.FoundDir))
 	}
 	if len(m.Cancels) > 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(len(m.Cancels)*8)) + len(m.Cancels)*8
@@ -43291,6 +43307,25 @@ func (m *UnlinkRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.RemoverOmitted = bool(v != 0)
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FoundDir", wireType)
+			}
+			m.FoundDir = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FoundDir |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 40:
 			if wireType == 1 {
 				var v uint64
@@ -43990,6 +44025,25 @@ func (m *RenameRequest) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FoundDir", wireType)
+			}
+			m.FoundDir = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FoundDir |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 40:
 			if wireType == 1 {
 				var v uint64

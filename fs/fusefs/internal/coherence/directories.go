@@ -1,6 +1,7 @@
 package coherence
 
 import (
+	"cmp"
 	"maps"
 	"sync"
 	"time"
@@ -103,6 +104,13 @@ func (t *directoryTable) nodeAt(at dirName) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.byName[at]
+}
+
+// lastAt is nodeAt, or else the directory that another lookup has just found to have left the name.
+func (t *directoryTable) lastAt(at dirName) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return cmp.Or(t.byName[at], t.vacated[at].node)
 }
 
 // agrees reports whether the kernel would keep all its directories in place if it were told that a name leads to node.

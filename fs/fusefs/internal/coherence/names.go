@@ -87,6 +87,27 @@ func (n *Names) GenerationOf(a *attr.Attr) uint64 {
 	return uint64(n.inodes.directories.generation(n.Node(a.FID)))
 }
 
+// FoundByRmdir is the inode number of the directory that the kernel marks as dead if an RMDIR succeeds, or 0 if that is not known.
+// The kernel does so whichever directory the MDT has removed, so the MDT has to refuse if another client has renamed this one.
+func (n *Names) FoundByRmdir(h *fuse.InHeader, name string) uint64 {
+	return n.inoOf(n.inodes.directories.lastAt(dirName{h.NodeId, name}))
+}
+
+// FoundByRename is FoundByRmdir for the directory that a RENAME replaces.
+func (n *Names) FoundByRename(in *fuse.RenameIn, to string) uint64 {
+	if in.Flags&(unix.RENAME_EXCHANGE|unix.RENAME_NOREPLACE) != 0 {
+		return 0
+	}
+	return n.inoOf(n.inodes.directories.nodeAt(dirName{in.Newdir, to}))
+}
+
+func (n *Names) inoOf(node uint64) uint64 {
+	if node == 0 || IsBranch(node) {
+		return 0
+	}
+	return n.FID(node).Ino()
+}
+
 // Removed records a successful RMDIR.
 func (n *Names) Removed(h *fuse.InHeader, name string) {
 	n.inodes.directories.removed(dirName{h.NodeId, name})
