@@ -145,7 +145,7 @@ func (c mdtCopy) awaitPoint(ctx context.Context) (dev *boltdev.Device, p backupP
 	if c.group() == nil {
 		return nil, p, errNoMGS
 	}
-	if err = c.group().AskLeader(ctx, verbBackupPoint, struct{}{}, &p); err == nil {
+	if p, err = verbBackupPoint.Call(ctx, c.group(), struct{}{}); err == nil {
 		dev, err = c.group().AwaitApplied(ctx, p.Transno)
 	}
 	return dev, p, err

@@ -12,7 +12,7 @@
 // process can serve.
 //
 // On a replica the group (server/internal/replica) owns the MDT's device, and starts and stops MGS and MDT for each serving term in which it leads
-// (leader.go). Orders and petitions go to the leader (orders.go).
+// (leader.go). Commands and certificate requests go to the leader (commands.go).
 //
 // Each OST's directory has a life cycle of its own (ostdir.go), and each start of it a watchdog (oss.go). An OST is offline while the node
 // does not serve it. One whose disk is sick, which is slow or hung, stays online, and the MGS decides whether it counts as away.

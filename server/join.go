@@ -18,6 +18,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/base/disks"
 	"github.com/strakefs/strake/internal/base/longlock"
 	"github.com/strakefs/strake/internal/membership"
@@ -142,7 +143,7 @@ func (n *Node) becomeHome(secret []byte) (err error) {
 	if t.guard == nil {
 		return nil
 	}
-	t.guard.Desk = desk{n}
+	t.guard.Desk = n.issuer()
 	issue := func() (*auth.Credential, error) {
 		current := t.homeSecret()
 		if current == nil {
@@ -228,8 +229,7 @@ func evictRevoked(t *target.Target, c *wirepb.Config) {
 
 // Obey carries out an administrator's order. What it changes is on disk when it returns. A node that hosts no MGS refuses with status.WrongTarget.
 func (n *Node) Obey(ctx context.Context, q *auth.Order) (out auth.Outcome, err error) {
-	err = n.AskLeader(ctx, verbOrder, q, &out)
-	return out, err
+	return command.Authority.Verb.Call(ctx, n, *cmp.Or(q, new(auth.Order)))
 }
 
 func (m *mds) obey(ctx context.Context, q auth.Order) (out auth.Outcome, err error) {

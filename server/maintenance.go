@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/maintenance"
 )
 
@@ -24,7 +25,7 @@ const windowDocument = "maintenance"
 
 // Maintain carries out an order of strake maintenance, wherever the leader is. A no is a verdict with obstacles, and no error.
 func (n *Node) Maintain(ctx context.Context, q maintenance.Order) (v maintenance.Verdict, err error) {
-	if err := n.AskLeader(ctx, verbMaintenance, q, &v); err != nil {
+	if v, err = verbMaintenance.Call(ctx, n, q); err != nil {
 		return v, err
 	}
 	if q.Verb != maintenance.Enter || len(v.Obstacles) > 0 || v.Successor == "" {
@@ -34,6 +35,10 @@ func (n *Node) Maintain(ctx context.Context, q maintenance.Order) (v maintenance
 		return v, status.Errorf(status.Again, "%s is in maintenance, but still has the lead, so repeat the command: %v", v.Host.Name, err)
 	}
 	return v, nil
+}
+
+func (m *mds) maintain(ctx context.Context, q maintenance.Order) (maintenance.Verdict, error) {
+	return m.maintainer.execute(ctx, q)
 }
 
 // MaintenanceWindow is the open one. It is nil without one, and unless HasMDT.
@@ -177,7 +182,7 @@ func (k *maintainer) cluster() *maintenance.Cluster {
 		if t.Kind != mgc.KindOST {
 			continue
 		}
-		o := maintenance.OST{Name: string(t.Name), Index: t.Index, Hostname: hostOf(string(t.Server)), Address: Place(t)}
+		o := maintenance.OST{Name: string(t.Name), Index: t.Index, Hostname: admin.WithoutPID(string(t.Server)), Address: Place(t)}
 		o.Node = names[auth.FormatID(t.Node)]
 		o.Up, o.Open = m.healer.Serves(layout.OSTIndex(t.Index))
 		if link := m.objects.OST(layout.OSTIndex(t.Index)); link != nil {
@@ -188,7 +193,7 @@ func (k *maintainer) cluster() *maintenance.Cluster {
 	return c
 }
 
-func (k *maintainer) obey(ctx context.Context, q maintenance.Order) (v maintenance.Verdict, err error) {
+func (k *maintainer) execute(ctx context.Context, q maintenance.Order) (v maintenance.Verdict, err error) {
 	if err := q.Check(); err != nil {
 		return v, err
 	}

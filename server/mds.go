@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -295,7 +294,7 @@ func (m *mds) applyConfig(c *wirepb.Config) {
 		if len(addresses) == 0 { // It was in this process before a restart, and is down until it registers again.
 			addresses = []string{n.ports.pipeAddress()}
 		}
-		m.objects.SetLocation(layout.OSTIndex(t.Index), osp.Location{Domain: string(t.FailureDomain), Host: hostOf(string(t.Server))})
+		m.objects.SetLocation(layout.OSTIndex(t.Index), osp.Location{Domain: string(t.FailureDomain), Host: admin.WithoutPID(string(t.Server))})
 		osts = append(osts, osp.Listing{Index: layout.OSTIndex(t.Index), Addresses: addresses, Active: t.Active})
 	}
 	if err := m.objects.SetOSTs(osts); err != nil && len(osts) > 0 && m.lifetime.ctx.Err() == nil {
@@ -313,12 +312,6 @@ func (m *mds) applyConfig(c *wirepb.Config) {
 	m.objects.SetPools(pools)
 	m.healer.SetPools(pools)
 	m.followOSTs(c)
-}
-
-// hostOf returns the host in a server's name, such as "oss1 (pid 17)".
-func hostOf(server string) string {
-	host, _, _ := strings.Cut(server, " (pid ")
-	return host
 }
 
 // stop ends the MDT, its links and the MGS, as far as they have started. The device stays open.

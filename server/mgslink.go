@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/base/cadence"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/ost"
@@ -101,7 +102,7 @@ func (k *mgsLink) registerWithin(ctx context.Context, kind uint32, dev *boltdev.
 		Fsname: []byte(l.FSName), Kind: kind, Index: l.Index, Uuid: uuid, FsUuid: fsUUID,
 		Addresses: n.ports.addresses(), Server: []byte(n.server), Proves: true,
 	}
-	if name := n.Name(); name != hostOf(n.server) {
+	if name := n.Name(); name != admin.WithoutPID(n.server) {
 		q.NodeName = []byte(name)
 	}
 	if kind == mgc.KindOST {

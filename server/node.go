@@ -20,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/base/longlock"
 	"github.com/strakefs/strake/internal/takeover"
 	"github.com/strakefs/strake/server/config"
@@ -47,6 +48,8 @@ type Options struct {
 	StateDir string
 	// AdminJobs gets the runners of drain, rebalance, compaction and backup. If it is nil, only their parameters reach them.
 	AdminJobs *admin.Jobs
+	// Commands gets the administrative commands of a node that hosts the MGS. It may be nil.
+	Commands *command.Dispatcher
 	// Inherited and Hold are those of auth.Options, for the worker of a client. Both may be nil.
 	Inherited *takeover.Credential
 	Hold      func(takeover.Credential)

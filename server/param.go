@@ -6,16 +6,18 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin/command"
 )
 
 // SetPermanent keeps a permanent parameter at the MGS, or removes it when value is empty; see mgs.MGS.SetParam. A node
 // that hosts no MGS refuses with status.WrongTarget.
 func (n *Node) SetPermanent(ctx context.Context, name, value string) error {
-	return n.AskLeader(ctx, verbPermanent, stats.Setting{Pattern: name, Value: value}, nil)
+	_, err := command.Permanent.Verb.Call(ctx, n, stats.Setting{Pattern: name, Value: value})
+	return err
 }
 
 // setPermanent refuses what a parameter would refuse: a stored value that nobody takes would replace a good one by the default.
-func (m *mds) setPermanent(ctx context.Context, s stats.Setting) (any, error) {
+func (m *mds) setPermanent(ctx context.Context, s stats.Setting) (command.NoReply, error) {
 	if err := m.mgs.CheckParam(s.Pattern, s.Value); err != nil {
 		return nil, err
 	}

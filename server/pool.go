@@ -5,6 +5,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin/command"
 )
 
 // Verbs of ChangePool.
@@ -19,28 +20,11 @@ const (
 // returns an error, or nil, for each of osts, which are indices. When it returns, the change is on disk and new files on this node's MDT follow it. A node
 // that hosts no MGS refuses with status.WrongTarget.
 func (n *Node) ChangePool(ctx context.Context, verb, name string, osts []uint32) (each []error, err error) {
-	var results []poolResult
-	err = n.AskLeader(ctx, verbPool, poolChange{verb, name, osts}, &results)
-	for i, r := range results {
-		if each = append(each, nil); r.Error != "" {
-			each[i] = status.Errorf(r.Status, "%s", r.Error)
-		}
-	}
-	return each, err
+	results, err := command.Pool.Verb.Call(ctx, n, command.PoolChange{Verb: verb, Name: name, OSTs: osts})
+	return results.Errors(), err
 }
 
-type poolChange struct {
-	Verb, Name string
-	OSTs       []uint32
-}
-
-// poolResult is what has become of one OST.
-type poolResult struct {
-	Status status.Kind
-	Error  string
-}
-
-func (m *mds) changePool(ctx context.Context, q poolChange) (results []poolResult, err error) {
+func (m *mds) changePool(ctx context.Context, q command.PoolChange) (_ command.PoolResults, err error) {
 	var each []error
 	e, verb, name, osts := env.New(), q.Verb, q.Name, q.OSTs
 	switch verb {
@@ -58,10 +42,5 @@ func (m *mds) changePool(ctx context.Context, q poolChange) (results []poolResul
 	if err == nil {
 		m.applyConfig(nil)
 	}
-	for i, err := range each {
-		if results = append(results, poolResult{}); err != nil {
-			results[i] = poolResult{status.Of(err), err.Error()}
-		}
-	}
-	return results, err
+	return command.PoolResultsOf(each), err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -23,7 +24,7 @@ func (m *mds) proving() *osp.Proving {
 	return &osp.Proving{
 		Enabled:  func() bool { return m.groupFormat() >= formatPositions },
 		Withdraw: m.withdraw,
-		Host:     hostOf(m.n.server),
+		Host:     admin.WithoutPID(m.n.server),
 		Confirm:  m.confirm,
 		Refused:  func(err error) { m.n.fail(fmt.Errorf("MDT in %s: %w", m.dir, err)) },
 	}

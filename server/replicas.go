@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/server/authority"
 	"github.com/strakefs/strake/server/internal/replica"
@@ -24,7 +25,7 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-var errNoMGS = status.Errorf(status.WrongTarget, "this process does not host the MGS")
+var errNoMGS = command.ErrNoMGS
 
 // openGroup finds out whether the node's MDT is a replica, and offers the port to others. Precondition: the node hosts the MGS.
 func (n *Node) openGroup() (err error) {
@@ -54,7 +55,7 @@ func (n *Node) openGroup() (err error) {
 		return err
 	}
 	n.setGroup(g)
-	n.handleOrders()
+	n.handleCommands()
 	if n.o.Stats != nil {
 		n.o.Stats.Text("replica.status", "The replicas of the MDT, as JSON.", func() string {
 			b, _ := json.Marshal(n.Replicas()) // It has numbers, texts and times.

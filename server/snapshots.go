@@ -3,17 +3,19 @@ package server
 import (
 	"context"
 
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/server/internal/snapshot"
 )
 
-const verbSnapshots = "snapshots"
-
 // Snapshots carries out an order about snapshots, and returns their status afterwards. It works on any replica, and has the
 // errors of AskLeader.
 func (n *Node) Snapshots(ctx context.Context, o snapshots.Order) (st snapshots.Status, err error) {
-	err = n.AskLeader(ctx, verbSnapshots, o, &st)
-	return st, err
+	return command.Snapshots.Verb.Call(ctx, n, o)
+}
+
+func (m *mds) serveSnapshots(ctx context.Context, q snapshots.Order) (snapshots.Status, error) {
+	return m.snapshots.Obey(ctx, q)
 }
 
 // openSnapshots makes the manager of the snapshots, which run starts.

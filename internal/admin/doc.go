@@ -1,5 +1,6 @@
 // Package admin has the values by which a file system is administered, and runs the commands that take long.
-// Servers, lctl, doctor and the dashboard share it.
+// Servers, lctl, doctor and the dashboard share it. To add a command to lctl and the dashboard, read the doc.go of
+// internal/admin/command.
 //
 // Words:
 //
@@ -15,5 +16,6 @@
 //
 // Invariant: a runner executes at most one command, and none after its context has ended.
 //
-// Lock order: Jobs.mu and Runner.mu are taken alone. Runner.mu is held while its spawn function is called.
+// Lock order: Jobs.mu and Runner.mu are taken alone. Runner.mu is held while its spawn function is called,
+// which may take Tasks.mu.
 package admin

@@ -137,7 +137,7 @@ func (c *Cluster) addEvictions(found []admin.Finding, d *Details) []admin.Findin
 func (c *Cluster) addEvictedBy(target string, events []Eviction, found []admin.Finding) ([]admin.Finding, int) {
 	named := map[string]bool{}
 	for _, e := range events {
-		client := withoutPID(e.Client)
+		client := admin.WithoutPID(e.Client)
 		ageMs := c.Taken.UnixMilli() - e.AtMs
 		old := ageMs > (evictionNews + time.Minute).Milliseconds()
 		if e.Target != target || old || named[client] || len(named) == MaxFindings {

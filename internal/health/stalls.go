@@ -88,7 +88,7 @@ func (r *Resource) stalledWaiters() []Party {
 // client names whose lock it is: the server takes locks for its clients' requests.
 func (p *Party) client() string {
 	if name := cmp.Or(p.For, p.Client); name != "server" {
-		return withoutPID(name)
+		return admin.WithoutPID(name)
 	}
 	return "the server"
 }

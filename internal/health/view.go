@@ -3,7 +3,6 @@ package health
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/strakefs/strake/fs/mgc"
@@ -185,7 +184,7 @@ func newTarget(r *TargetReport, passed time.Duration) Target {
 		AgeMs: age.Milliseconds(), Stale: age > StaleAfter, Down: r.Age > StaleAfter || r.State == StateUnreachable,
 		DamagedFiles: r.DamagedFiles, DamagedRanges: r.DamagedRanges, ScrubOverdue: r.ScrubOverdue,
 		RolledBack: r.RolledBack, Duplicate: phrase.Printable(r.Duplicate),
-		FailureDomain: phrase.Printable(r.FailureDomain), Host: phrase.Printable(withoutPID(r.Server)), away: r.Away, namesOnly: r.NamesOnly,
+		FailureDomain: phrase.Printable(r.FailureDomain), Host: phrase.Printable(admin.WithoutPID(r.Server)), away: r.Away, namesOnly: r.NamesOnly,
 		purgeableBytes: r.PurgeableBytes,
 	}
 	t.Server = cmp.Or(phrase.Printable(r.NodeName), t.Host)
@@ -199,12 +198,6 @@ func newTarget(r *TargetReport, passed time.Duration) Target {
 		t.Inodes = &Inodes{r.Inodes, min(r.FreeInodes, r.Inodes)}
 	}
 	return t
-}
-
-// withoutPID cuts the process off a peer's name, which the protocol carries as "host (pid 7)".
-func withoutPID(name string) string {
-	host, _, _ := strings.Cut(name, " (pid ")
-	return host
 }
 
 // Target finds a target of the view, or returns nil.

@@ -12,24 +12,27 @@ import (
 	"github.com/strakefs/strake/ui/internal/manage"
 )
 
-func (u *upkeeper) planAlert(c echo.Context, q *alert.Destination, p *plan) error {
+func (s *Server) planAlert(c echo.Context, q *alert.Destination, p *plan) error {
 	p.add("Alert destination "+q.Name, "", q.Listed().To)
 	p.Note = "It gets a message when a warning or a critical finding begins, and one when that ends. Every replica must reach it."
 	if q.Heartbeat != "" {
 		p.Note = "The leader calls it every minute. Every replica must reach it."
 	}
-	return u.planRequest(c, manage.Adding(*q), p)
+	request := manage.Adding(*q)
+	return planCommand(c, s.opts.Commands, manage.Command, request, p)
 }
 
-func (u *upkeeper) planAlertRemoval(c echo.Context, q *byName, p *plan) error {
+func (s *Server) planAlertRemoval(c echo.Context, q *byName, p *plan) error {
 	p.add("Alert destination "+q.Name, "exists", "")
 	p.Note, p.Command = "Messages that it still lacks are dropped.", shellLine("strake", "alert", "remove", q.Name)
-	return u.planRequest(c, manage.Request{Verb: manage.RemoveDestination, Destination: alert.Destination{Name: q.Name}}, p)
+	request := manage.Request{Verb: manage.RemoveDestination, Destination: alert.Destination{Name: q.Name}}
+	return planCommand(c, s.opts.Commands, manage.Command, request, p)
 }
 
-func (u *upkeeper) planAlertTest(c echo.Context, q *byName, p *plan) error {
+func (s *Server) planAlertTest(c echo.Context, q *byName, p *plan) error {
 	p.Note, p.Command = "The leader sends one message to "+printable(q.Name)+".", shellLine("strake", "alert", "test", q.Name)
-	err := u.planRequest(c, manage.Request{Verb: manage.TestDestination, Destination: alert.Destination{Name: q.Name}}, p)
+	request := manage.Request{Verb: manage.TestDestination, Destination: alert.Destination{Name: q.Name}}
+	err := planCommand(c, s.opts.Commands, manage.Command, request, p)
 	send := p.run
 	p.run = func(ctx context.Context) error {
 		p.Result = q.Name + " has taken the message."
@@ -49,7 +52,7 @@ func (q *silenceChange) silence() alert.Silence {
 	return alert.Silence{Kind: admin.FindingKind(q.Kind), Subject: q.Subject}
 }
 
-func (u *upkeeper) planSilence(c echo.Context, q *silenceChange, p *plan) error {
+func (s *Server) planSilence(c echo.Context, q *silenceChange, p *plan) error {
 	given, err := readAmount("The time of the silence", q.ForSec, units.Seconds)
 	if err != nil {
 		return err
@@ -59,11 +62,13 @@ func (u *upkeeper) planSilence(c echo.Context, q *silenceChange, p *plan) error 
 	p.add("A new silence of "+q.silence().String(), "", "for "+secondsText(seconds))
 	p.Note = "Health still shows the finding, and an alert that has begun still ends."
 	p.Command = shellLine("strake", "alert", "silence", q.Kind, q.Subject, "--for", lasts.String())
-	return u.planRequest(c, manage.Request{Verb: manage.AddSilence, Silence: q.silence(), For: lasts}, p)
+	request := manage.Request{Verb: manage.AddSilence, Silence: q.silence(), For: lasts}
+	return planCommand(c, s.opts.Commands, manage.Command, request, p)
 }
 
-func (u *upkeeper) planSilenceRemoval(c echo.Context, q *silenceChange, p *plan) error {
+func (s *Server) planSilenceRemoval(c echo.Context, q *silenceChange, p *plan) error {
 	p.add("The silence of "+q.silence().String(), "in force", "ended")
 	p.Command = shellLine("strake", "alert", "unsilence", q.Kind, q.Subject)
-	return u.planRequest(c, manage.Request{Verb: manage.RemoveSilence, Silence: q.silence()}, p)
+	request := manage.Request{Verb: manage.RemoveSilence, Silence: q.silence()}
+	return planCommand(c, s.opts.Commands, manage.Command, request, p)
 }

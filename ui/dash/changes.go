@@ -17,7 +17,9 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/ui/internal/audit"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/admin/audit"
+	"github.com/strakefs/strake/internal/admin/command"
 )
 
 // paramChange is the body of PUT /api/v1/params.
@@ -62,8 +64,12 @@ type lockCancel struct {
 
 // trail records a change as an event in the name of who sent the request, and logs the request.
 func (s *Server) trail(c echo.Context, what string) audit.Trail {
-	s.opts.Log.Info("changed on the dashboard", "by", whoIs(c), "what", what)
+	s.logChange(c, what)
 	return audit.Trail{Registry: s.opts.Registry, By: whoIs(c)}
+}
+
+func (s *Server) logChange(c echo.Context, what string) {
+	s.opts.Log.Info("changed on the dashboard", "by", whoIs(c), "what", what)
 }
 
 // note writes down who changed what.
@@ -73,10 +79,10 @@ func (s *Server) note(c echo.Context, subject, title string) {
 
 // setPermanent is lctl set_param -P.
 func (s *Server) setPermanent(c echo.Context, name, value string) error {
-	if err := s.opts.Permanent(c.Request().Context(), name, value); err != nil {
+	if _, err := execute(c, s.opts.Commands, command.Permanent, stats.Setting{Pattern: name, Value: value}); err != nil {
 		return refusal(err)
 	}
-	s.trail(c, "permanent "+name+"="+value).Permanent(name, value)
+	s.logChange(c, "permanent "+name+"="+value)
 	return nil
 }
 
@@ -89,7 +95,7 @@ func (s *Server) putParams(c echo.Context) error {
 		return echo.NewHTTPError(http.StatusBadRequest, "path is empty")
 	}
 	if q.Permanent {
-		if s.opts.Permanent == nil {
+		if !s.hostsMGS() {
 			if done, err := s.forward(c, &q); done {
 				return err
 			}
@@ -266,7 +272,7 @@ func (s *Server) evictClient(c echo.Context) error {
 	if err := bodyOf(c, &q); err != nil {
 		return err
 	}
-	client, _, _ := strings.Cut(q.Client, " (pid ")
+	client := admin.WithoutPID(q.Client)
 	if q.Target == "" || client == "" {
 		return echo.NewHTTPError(http.StatusBadRequest, "target and client are needed")
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/account"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/base/disks"
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/snapshots"
@@ -77,9 +78,12 @@ type Options struct {
 	SetQuota func(ctx context.Context, c QuotaChange) error
 	// QuotaOf returns the usage and limits that a change is about, as they are now. It may be nil.
 	QuotaOf func(ctx context.Context, c QuotaChange) (QuotaID, error)
+	// Commands executes the administrative commands of a process that hosts the MGS. If it is nil, Permanent, Manage,
+	// ChangeGroup, Snapshots, Admin.Obey and Admin.ChangePool do.
+	Commands *command.Dispatcher
 	// Permanent keeps a parameter for good, or removes it when value is empty; nil on a process without the MGS.
 	Permanent func(ctx context.Context, name, value string) error
-	// Admin changes the cluster; nil as Permanent is.
+	// Admin changes the cluster; nil on a process without the MGS.
 	Admin Admin
 	// Manage carries out a request about accounts, alerts or maintenance, and ChangeGroup "transfer" or "remove" for a replica. Both may be nil.
 	Manage      func(ctx context.Context, q manage.Request) (manage.Reply, error)
@@ -134,11 +138,9 @@ type Server struct {
 	telling     sync.WaitGroup
 	profiling   sync.Mutex // held while a profile is taken
 
-	verdicts  Verdicts
-	upkeep    upkeeper
-	snapshots snapshotter
-	usage     usageScans
-	largest   *quotas
+	verdicts Verdicts
+	usage    usageScans
+	largest  *quotas
 
 	changed     chan struct{} // holds a token when a change waits to be written down
 	files       disks.Writer  // of history and events
@@ -152,6 +154,7 @@ func New(opts Options) (*Server, error) {
 	}
 	opts.Listen = cmp.Or(opts.Listen, "127.0.0.1:9881")
 	opts.Interval = cmp.Or(opts.Interval, time.Second)
+	opts.Commands = opts.dispatcher()
 	if opts.Assets == nil {
 		opts.Assets = assets.FS()
 	}
@@ -171,8 +174,6 @@ func New(opts Options) (*Server, error) {
 	}
 	s.feed.reporter = &reporter{feed: s.feed, self: opts.Self, jobs: opts.Jobs, jobReads: opts.JobReads}
 	s.verdicts = Verdicts{feed: s.feed, turn: semaphore.NewWeighted(1)}
-	s.upkeep = upkeeper{do: opts.Manage, changeGroup: opts.ChangeGroup, admin: opts.Admin, self: s.feed.self, obey: s.obey, note: s.note}
-	s.snapshots = snapshotter{do: opts.Snapshots, setPermanent: s.setPermanent}
 	s.usage.browse, s.usage.byPath = opts.Browse, map[string]*usageScan{}
 	s.largest = newQuotas(opts.Largest)
 	s.register()

@@ -21,6 +21,7 @@
 //     with its age and without rates, and counts as trouble.
 //
 // The table in routes.go has all routes; docs/dashboard-api.md says what they answer, /api/v1/openapi.json says it to programs.
+// To add a command with its button, read the doc.go of internal/admin/command.
 //
 // Invariant: every figure comes from a stats.Registry or from the view. A figure not
 // measured is null or left out, never 0.

@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/base/units"
 	"github.com/strakefs/strake/server/config"
 )
@@ -122,11 +123,11 @@ func (s *Server) planJoin(c echo.Context, q *joinRequest, p *plan) error {
 	if err != nil || len(site.MGS) == 0 {
 		return cmp.Or(err, errors.New("this file system listens on no address, so nothing can join: restart its process with --listen :9880"))
 	}
-	command := q.command(s.feed.self().FSName, &site)
+	line := q.command(s.feed.self().FSName, &site)
 	if site.Insecure != "" {
 		p.Note = "This file system runs with --insecure, so a node needs no token."
 		p.run = func(context.Context) error {
-			p.Paste = command + " --insecure=" + site.Insecure
+			p.Paste = line + " --insecure=" + site.Insecure
 			return nil
 		}
 		return nil
@@ -143,20 +144,20 @@ func (s *Server) planJoin(c echo.Context, q *joinRequest, p *plan) error {
 		p.Note += " Root is squashed, except on a client that joins from a server's IP address: there it keeps root's rights."
 	}
 	p.run = func(context.Context) error {
-		out, err := s.obey(c, order)
-		p.Paste = command + " --token " + out.Secret
+		out, err := s.changeAuthority(c, order)
+		p.Paste = line + " --token " + out.Secret
 		return err
 	}
 	return nil
 }
 
-func (s *Server) obey(c echo.Context, order *auth.Order) (auth.Outcome, error) {
-	order.By = whoIs(c)
-	out, err := s.opts.Admin.Obey(c.Request().Context(), order)
+// changeAuthority executes a command that changes the certificate authority, and logs it.
+func (s *Server) changeAuthority(c echo.Context, q *auth.Order) (auth.Outcome, error) {
+	reply, err := execute(c, s.opts.Commands, command.Authority, *q)
 	if err == nil {
-		s.trail(c, order.Verb+" "+order.Name).Order(order, out.Nodes)
+		s.logChange(c, q.Verb+" "+q.Name)
 	}
-	return out, err
+	return reply, err
 }
 
 // revocation is the body of POST /api/v1/cluster/revoke.
@@ -166,7 +167,7 @@ type revocation struct {
 }
 
 func (s *Server) planRevoke(c echo.Context, q *revocation, p *plan) error {
-	list, err := s.opts.Admin.Obey(c.Request().Context(), &auth.Order{Verb: auth.VerbList})
+	list, err := execute(c, s.opts.Commands, command.Authority, auth.Order{Verb: auth.VerbList})
 	i := slices.IndexFunc(list.Nodes, func(n auth.Node) bool { return n.ID == q.ID })
 	if i < 0 {
 		return cmp.Or(err, status.Errorf(status.NotExist, "no node has the id %q", q.ID))
@@ -181,7 +182,7 @@ func (s *Server) planRevoke(c echo.Context, q *revocation, p *plan) error {
 		p.Note += " Other nodes have joined from " + node.Address + " too: revoke each to cut that machine off."
 	}
 	p.run = func(context.Context) error {
-		out, err := s.obey(c, &auth.Order{Verb: auth.VerbRevoke, Name: node.ID})
+		out, err := s.changeAuthority(c, &auth.Order{Verb: auth.VerbRevoke, Name: node.ID})
 		p.Result = node.Name + " is revoked."
 		if len(out.Untold) > 0 {
 			p.Result += " Not confirmed by " + strings.Join(out.Untold, ", ") + ": their servers follow when they reach the MGS."
@@ -204,12 +205,12 @@ type nodemapChange struct {
 
 func (s *Server) planNodemap(c echo.Context, q *nodemapChange, p *plan) error {
 	verbs := []string{"add", "del", "add_range", "del_range", "add_idmap", "del_idmap", "modify", "activate"}
-	command, err := json.Marshal(q)
+	request, err := json.Marshal(q)
 	if err != nil || !slices.Contains(verbs, q.Verb) {
 		return invalid("verb is one of %s", strings.Join(verbs, ", "))
 	}
 	before, err := s.opts.Admin.Nodemaps(nil)
-	after, refused := s.opts.Admin.Nodemaps(command)
+	after, refused := s.opts.Admin.Nodemaps(request)
 	p.Note = "It holds at once, for mounted clients too."
 	switch q.Verb {
 	case "activate":
@@ -227,6 +228,6 @@ func (s *Server) planNodemap(c echo.Context, q *nodemapChange, p *plan) error {
 			}
 		}
 	}
-	p.run = func(context.Context) error { return s.order(c, "mgs.MGS.nodemap", string(command)) }
+	p.run = func(context.Context) error { return s.order(c, "mgs.MGS.nodemap", string(request)) }
 	return cmp.Or(err, refused)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/health"
 )
 
@@ -250,12 +251,13 @@ func (s *Server) planPool(c echo.Context, q *poolChange, p *plan) error {
 			if needed := len(osts[verb]) > 0 || verb == "new" && !exists || verb == "destroy" && q.Destroy; !needed {
 				continue
 			}
-			each, err := s.opts.Admin.ChangePool(ctx, verb, q.Name, osts[verb])
+			change := command.PoolChange{Verb: verb, Name: q.Name, OSTs: osts[verb]}
+			results, err := command.Pool.Do(ctx, s.opts.Commands, userOf(c), change)
 			if err != nil {
 				return err
 			}
-			s.trail(c, "pool_"+verb+" "+q.Name).Pool(verb, q.Name, osts[verb], each)
-			if err := cmp.Or(each...); err != nil {
+			s.logChange(c, "pool_"+verb+" "+q.Name)
+			if err := cmp.Or(results.Errors()...); err != nil {
 				return err
 			}
 		}

@@ -43,25 +43,25 @@ func (s *Server) api() []route {
 		changeRoute(s.atLeader, post, "/cluster/backup", "Backs the MDT up into a directory on the host that serves it.", s.planBackup),
 		changeRoute(s.atLeader, post, "/cluster/scrub", "Starts or stops the scrub of a target, or of all.", s.planScrub),
 		changeRoute(s.atLeader, post, "/cluster/rebalance", "Starts or stops a rebalance.", s.planRebalance),
-		changeRoute(s.atLeader, post, "/cluster/maintenance", "Puts a host into maintenance, or takes it back.", s.upkeep.planMaintenance),
-		changeRoute(s.atLeader, post, "/cluster/replica", "Moves the lead to a replica, or removes one.", s.upkeep.planReplica),
-		changeRoute(s.atLeader, post, "/cluster/token/revoke", "Withdraws a token with which nodes join.", s.upkeep.planTokenRevocation),
-		changeRoute(s.atLeader, post, "/cluster/alert", "Adds a destination for alerts.", s.upkeep.planAlert),
-		changeRoute(s.atLeader, post, "/cluster/alert/test", "Sends a test message to a destination.", s.upkeep.planAlertTest),
-		changeRoute(s.atLeader, post, "/cluster/alert/remove", "Removes a destination for alerts.", s.upkeep.planAlertRemoval),
-		changeRoute(s.atLeader, post, "/cluster/alert/silence", "Keeps findings from beginning alerts for a time.", s.upkeep.planSilence),
-		changeRoute(s.atLeader, post, "/cluster/alert/unsilence", "Ends a silence.", s.upkeep.planSilenceRemoval),
-		changeRoute(s.atLeader, post, "/cluster/user", "Adds an account.", s.upkeep.planAccount),
-		changeRoute(s.atLeader, post, "/cluster/user/secret", "Gives an account a new password or token.", s.upkeep.planAccountSecret),
-		changeRoute(s.atLeader, post, "/cluster/user/remove", "Removes an account.", s.upkeep.planAccountRemoval),
+		changeRoute(s.atLeader, post, "/cluster/maintenance", "Puts a host into maintenance, or takes it back.", s.planMaintenance),
+		changeRoute(s.atLeader, post, "/cluster/replica", "Moves the lead to a replica, or removes one.", s.planReplica),
+		changeRoute(s.atLeader, post, "/cluster/token/revoke", "Withdraws a token with which nodes join.", s.planTokenRevocation),
+		changeRoute(s.atLeader, post, "/cluster/alert", "Adds a destination for alerts.", s.planAlert),
+		changeRoute(s.atLeader, post, "/cluster/alert/test", "Sends a test message to a destination.", s.planAlertTest),
+		changeRoute(s.atLeader, post, "/cluster/alert/remove", "Removes a destination for alerts.", s.planAlertRemoval),
+		changeRoute(s.atLeader, post, "/cluster/alert/silence", "Keeps findings from beginning alerts for a time.", s.planSilence),
+		changeRoute(s.atLeader, post, "/cluster/alert/unsilence", "Ends a silence.", s.planSilenceRemoval),
+		changeRoute(s.atLeader, post, "/cluster/user", "Adds an account.", s.planAccount),
+		changeRoute(s.atLeader, post, "/cluster/user/secret", "Gives an account a new password or token.", s.planAccountSecret),
+		changeRoute(s.atLeader, post, "/cluster/user/remove", "Removes an account.", s.planAccountRemoval),
 		{get, "/trash", forAdmins, s.atLeader(s.getTrash), "What was removed, newest first.", []string{"path", "contents", "after"}, nil, trashView{}},
 		changeRoute(s.atLeader, post, "/trash/restore", "Restores an entry of the trash with its contents.", s.planRestore),
 		changeRoute(s.atLeader, post, "/trash/empty", "Purges an entry of the trash with its contents, or all.", s.planPurge),
 		changeRoute(s.atLeader, put, "/trash/settings", "Turns the trash on or off and sets how long it keeps, permanently.", s.planTrashSettings),
-		{get, "/snapshots", forViewers, s.atLeader(s.snapshots.get), "The snapshots with their space, and the schedule.", nil, nil, snapshotsView{}},
-		changeRoute(s.atLeader, post, "/snapshots/create", "Makes a snapshot.", s.snapshots.planCreate),
-		changeRoute(s.atLeader, post, "/snapshots/destroy", "Destroys a snapshot.", s.snapshots.planDestroy),
-		changeRoute(s.atLeader, put, "/snapshots/schedule", "Sets the schedule of snapshots, permanently.", s.snapshots.planSchedule),
+		{get, "/snapshots", forViewers, s.atLeader(s.getSnapshots), "The snapshots with their space, and the schedule.", nil, nil, snapshotsView{}},
+		changeRoute(s.atLeader, post, "/snapshots/create", "Makes a snapshot.", s.planSnapshot),
+		changeRoute(s.atLeader, post, "/snapshots/destroy", "Destroys a snapshot.", s.planSnapshotDestruction),
+		changeRoute(s.atLeader, put, "/snapshots/schedule", "Sets the schedule of snapshots, permanently.", s.planSnapshotSchedule),
 		{get, "/hashtables", forReaders, s.getTables, "Hash tables and caches.", []string{"node"}, nil, tablesView{}},
 		{get, "/targets", forReaders, s.getTargets, "Each target with its store and its machine.", nil, nil, targetsView{}},
 		{get, "/clients", forReaders, s.getClients, "Each mount.", nil, nil, clientsView{}},
@@ -119,6 +119,7 @@ func (s *Server) admitted(who access, next echo.HandlerFunc) echo.HandlerFunc {
 			return err
 		}
 		c.Set(visitorKey, visitor.Name)
+		c.Set(accessKey, who)
 		return next(c)
 	}
 }

@@ -49,7 +49,7 @@ func bodyOf(c echo.Context, into any) error {
 }
 
 // ownNodeOnly reports whether there are other processes, which take no orders from this one.
-func (s *Server) ownNodeOnly() bool { return s.opts.Link != nil && s.opts.Permanent == nil }
+func (s *Server) ownNodeOnly() bool { return s.opts.Link != nil && !s.hostsMGS() }
 
 func (s *Server) sessionOf(r *http.Request, l *login) sessionView {
 	v := sessionView{LoginToRead: s.gate.loginToRead(r), Hint: s.secrets.hint(), OwnNodeOnly: s.ownNodeOnly()}

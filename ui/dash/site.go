@@ -11,6 +11,7 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/base/disks"
 	"github.com/strakefs/strake/internal/health"
 )
@@ -112,7 +113,7 @@ func (s *Server) getCluster(c echo.Context) error {
 	if err != nil {
 		return err
 	}
-	nodes, err := s.opts.Admin.Obey(ctx, &auth.Order{Verb: auth.VerbList})
+	nodes, err := execute(c, s.opts.Commands, command.Authority, auth.Order{Verb: auth.VerbList})
 	if err != nil {
 		return err
 	}
@@ -127,7 +128,7 @@ func (s *Server) getCluster(c echo.Context) error {
 	if v.Nodemaps, err = s.opts.Admin.Nodemaps(nil); err != nil {
 		return err
 	}
-	if v.upkeepView, err = s.upkeep.view(c); err != nil {
+	if v.upkeepView, err = s.managed(c); err != nil {
 		return err
 	}
 	addMaintenance(v.Processes, v.Maintenance)

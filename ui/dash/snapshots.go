@@ -9,6 +9,7 @@ import (
 
 	"github.com/labstack/echo/v4"
 
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/snapshots"
 )
 
@@ -39,22 +40,8 @@ type scheduleChange struct {
 	Schedule string `json:"schedule"`
 }
 
-// snapshotter lists snapshots, and makes the plans about them.
-type snapshotter struct {
-	// do is Options.Snapshots.
-	do           func(ctx context.Context, o snapshots.Order, by string) (snapshots.Status, error)
-	setPermanent func(c echo.Context, name, value string) error
-}
-
-func (s *snapshotter) request(c echo.Context, o snapshots.Order) (snapshots.Status, error) {
-	if s.do == nil {
-		return snapshots.Status{}, errors.New("this process keeps no snapshots")
-	}
-	return s.do(c.Request().Context(), o, whoIs(c))
-}
-
-func (s *snapshotter) get(c echo.Context) error {
-	st, err := s.request(c, snapshots.Order{Verb: snapshots.List})
+func (s *Server) getSnapshots(c echo.Context) error {
+	st, err := execute(c, s.opts.Commands, command.Snapshots, snapshots.Order{Verb: snapshots.List})
 	if err != nil {
 		return err
 	}
@@ -66,33 +53,31 @@ func (s *snapshotter) get(c echo.Context) error {
 	return fresh(c, v)
 }
 
-// planChange has a change checked now, and made when the plan runs. It returns the status before the change.
-func (s *snapshotter) planChange(c echo.Context, o snapshots.Order, p *plan) (snapshots.Status, error) {
+// planSnapshotChange has a change checked now, and made when the plan runs. It returns the status before the change.
+func (s *Server) planSnapshotChange(c echo.Context, o snapshots.Order, p *plan) (snapshots.Status, error) {
 	p.Command = shellLine("lctl", "snapshot_"+string(o.Verb), "-n", o.Name)
 	p.run = func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, jobPatience)
 		defer cancel()
-		_, err := s.do(ctx, o, whoIs(c))
+		_, err := command.Snapshots.Do(ctx, s.opts.Commands, userOf(c), o)
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
 			p.Result = "It goes on in the background. The Events page shows how it ends."
 			return nil
 		}
 		return err
 	}
-	preview := o
-	preview.Preview = true
-	return s.request(c, preview)
+	return command.Snapshots.Check(c.Request().Context(), s.opts.Commands, userOf(c), o)
 }
 
-func (s *snapshotter) planCreate(c echo.Context, q *byName, p *plan) error {
+func (s *Server) planSnapshot(c echo.Context, q *byName, p *plan) error {
 	p.add("Snapshot "+q.Name, "", "the whole file system as it is now")
 	p.Note = "Users find it as .snapshots/" + printable(q.Name) + " in every directory. It stays until it is destroyed."
-	_, err := s.planChange(c, snapshots.Order{Verb: snapshots.Create, Name: q.Name}, p)
+	_, err := s.planSnapshotChange(c, snapshots.Order{Verb: snapshots.Create, Name: q.Name}, p)
 	return err
 }
 
-func (s *snapshotter) planDestroy(c echo.Context, q *byName, p *plan) error {
-	st, err := s.planChange(c, snapshots.Order{Verb: snapshots.Destroy, Name: q.Name}, p)
+func (s *Server) planSnapshotDestruction(c echo.Context, q *byName, p *plan) error {
+	st, err := s.planSnapshotChange(c, snapshots.Order{Verb: snapshots.Destroy, Name: q.Name}, p)
 	i := slices.IndexFunc(st.Snapshots, func(one snapshots.Info) bool { return one.Name == q.Name })
 	if err != nil {
 		return err
@@ -109,7 +94,7 @@ func (s *snapshotter) planDestroy(c echo.Context, q *byName, p *plan) error {
 	return nil
 }
 
-func (s *snapshotter) planSchedule(c echo.Context, q *scheduleChange, p *plan) error {
+func (s *Server) planSnapshotSchedule(c echo.Context, q *scheduleChange, p *plan) error {
 	if strings.TrimSpace(q.Schedule) == "" {
 		return invalid("schedule is as in hourly:24,daily:7,weekly:4, or off")
 	}
@@ -117,7 +102,7 @@ func (s *snapshotter) planSchedule(c echo.Context, q *scheduleChange, p *plan) e
 	if err != nil {
 		return invalid("%v", err)
 	}
-	st, err := s.request(c, snapshots.Order{Verb: snapshots.Peek})
+	st, err := execute(c, s.opts.Commands, command.Snapshots, snapshots.Order{Verb: snapshots.Peek})
 	if err != nil {
 		return err
 	}

@@ -28,11 +28,11 @@
 // and error when it refused). An end carries code and error when the request failed as a whole.
 // "tunnel" is answered by a line whose name is the address of the process's targets inside it; after the end the connection
 // carries their protocol (package rpc), and the bounds below hold for it no longer.
-// "order" is for the authority: tokens, nodes, a tool's certificate (order.go).
-// "snapshots" lists, makes and destroys snapshots (snapshots.go).
 // "group" changes the MDT's group of replicas, which the greeting describes. With a "scope", a follower passes list, get and set on
 // to the leader for the parameters that only the leader has (group.go).
-// Codes are the numbers of package status. No other operation shows a secret: there is none in the registry.
+// Any other operation is the verb of a command of internal/admin/command, such as "order" (tokens, nodes, a tool's
+// certificate), "manage" or "snapshots". The value is its request, and the text of one line its reply, both as JSON.
+// Codes are the numbers of package status. No operation but "order" shows a secret: there is none in the registry.
 //
 // Bounds: a request has at most 64 KiB, 16 connections are served at once (others wait for their turn), and a peer that
 // sends or takes nothing for ten seconds is cut off. What is not a request ends the connection, with a reason.

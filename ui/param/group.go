@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/membership"
 )
 
@@ -56,14 +57,8 @@ func (p *Process) ChangeGroup(verb, node string) error {
 }
 
 func (t *talk) changeGroup(q *request) error {
-	if t.s.o.Group == nil {
-		return t.end(status.WrongTarget, errNoMGS, 0)
-	}
-	if err := t.s.o.Group.Change(t.s.ctx, q.Value, q.Pattern); err != nil {
-		return t.end(status.Of(err), err, 0)
-	}
-	t.trail.Note("the MDT's group", strings.TrimSpace("was changed: replica_"+q.Value+" "+q.Pattern))
-	return t.end(0, nil, 0)
+	_, err := command.Group.Do(t.s.ctx, t.s.o.Commands, t.user(), command.GroupChange{Verb: q.Value, Node: q.Pattern})
+	return t.end(status.Of(err), err, 0)
 }
 
 // ChooseReplicas picks one process to speak for each group of replicas: the leader, or else one that has a leader. It sets every replica's

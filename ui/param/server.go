@@ -16,6 +16,7 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/ui/internal/manage"
 )
@@ -29,6 +30,9 @@ type Options struct {
 	Version string
 	// PID is the process that was started, which is a worker's supervisor; 0 is this one.
 	PID int
+	// Commands executes the administrative commands of a process that hosts the MGS. If it is nil, Permanent, Pool,
+	// Obey, Manage, Snapshots and Group.Change do.
+	Commands *command.Dispatcher
 	// Permanent keeps a permanent value at the MGS that this process hosts, or removes it when value is empty; nil in a
 	// process that hosts none. It may wait for the disk.
 	Permanent func(ctx context.Context, name, value string) error
@@ -77,6 +81,7 @@ func Listen(o Options) (*Server, error) {
 	if o.Folders == nil {
 		o.Folders = Folders()
 	}
+	o.Commands = o.dispatcher()
 	o.PID = cmp.Or(o.PID, os.Getpid())
 	name := fmt.Sprintf("%s-%d", strings.ReplaceAll(o.Role, ",", "+"), o.PID)
 	var errs []error

@@ -17,7 +17,8 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/ui/internal/audit"
+	"github.com/strakefs/strake/internal/admin/audit"
+	"github.com/strakefs/strake/internal/admin/command"
 )
 
 // Bounds of a conversation.
@@ -69,7 +70,7 @@ func (t *talk) run() {
 	t.trail = audit.Trail{Registry: t.s.o.Registry, By: audit.LocalUser(peer.Uid, peer.Pid)}
 	hello := greeting{
 		Strake: protocolVersion, Role: t.s.o.Role, PID: t.s.o.PID, FSName: t.s.o.FSName, Version: t.s.o.Version,
-		MGS: t.s.o.Permanent != nil, Mounts: t.s.o.Mounts, Data: t.s.o.Data,
+		MGS: command.Permanent.IsOffered(t.s.o.Commands), Mounts: t.s.o.Mounts, Data: t.s.o.Data,
 	}
 	if hello.PID != os.Getpid() {
 		hello.Worker = os.Getpid()
@@ -116,14 +117,11 @@ func (t *talk) one() error {
 		return t.permanent(&q)
 	case opPool:
 		return t.pool(&q)
-	case opOrder:
-		return t.order(&q)
-	case opManage:
-		return t.manage(&q)
-	case opSnapshots:
-		return t.snapshots(&q)
 	case opTunnel:
 		return t.tunnel()
+	}
+	if t.isCommand(q.Op) {
+		return t.command(&q)
 	}
 	return t.broken(fmt.Errorf("unknown operation %q", q.Op[:min(len(q.Op), 64)]))
 }
@@ -211,23 +209,16 @@ func reason(err error) string {
 	return err.Error()
 }
 
-// errNoMGS is what a process answers that is asked for what only an MGS can do.
-var errNoMGS = errors.New("this process does not host the MGS")
-
 // pool changes a pool; a line for each OST has its error.
 func (t *talk) pool(q *request) error {
-	if t.s.o.Pool == nil {
-		return t.end(status.WrongTarget, errNoMGS, 0)
-	}
 	ctx, cancel := context.WithTimeout(t.s.ctx, permanentTime)
 	defer cancel()
-	each, err := t.s.o.Pool(ctx, q.Value, q.Pattern, q.OSTs)
+	each, err := command.Pool.Do(ctx, t.s.o.Commands, t.user(), command.PoolChange{Verb: q.Value, Name: q.Pattern, OSTs: q.OSTs})
 	if err != nil {
 		return t.end(status.Of(err), err, 0)
 	}
 	t.s.o.Log.Info("pool changed", "pool", q.Pattern, "verb", q.Value, "osts", q.OSTs)
-	t.trail.Pool(q.Value, q.Pattern, q.OSTs, each)
-	for i, err := range each {
+	for i, err := range each.Errors() {
 		a := answer{Name: strconv.FormatUint(uint64(q.OSTs[i]), 10)}
 		if err != nil {
 			a.Code, a.Error = uint32(status.Of(err)), err.Error()
@@ -240,16 +231,12 @@ func (t *talk) pool(q *request) error {
 }
 
 func (t *talk) permanent(q *request) error {
-	if t.s.o.Permanent == nil {
-		return t.end(status.WrongTarget, errNoMGS, 0)
-	}
 	ctx, cancel := context.WithTimeout(t.s.ctx, permanentTime)
 	defer cancel()
 	name := strings.ReplaceAll(q.Pattern, "/", ".")
-	if err := t.s.o.Permanent(ctx, name, q.Value); err != nil {
+	if _, err := command.Permanent.Do(ctx, t.s.o.Commands, t.user(), stats.Setting{Pattern: name, Value: q.Value}); err != nil {
 		return t.end(status.Of(err), err, 0)
 	}
 	t.s.o.Log.Info("permanent parameter set", "name", name, "value", q.Value)
-	t.trail.Permanent(name, q.Value)
 	return t.end(0, nil, 1)
 }

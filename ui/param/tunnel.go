@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin/command"
 )
 
 // Tunnel connects to the MGS and the targets inside the process of a socket, which need not listen on any port. address is
@@ -34,7 +35,7 @@ func Tunnel(ctx context.Context, path string) (c net.Conn, address string, err e
 // tunnel answers the request for one.
 func (t *talk) tunnel() error {
 	if t.s.o.Tunnel == nil {
-		return t.end(status.WrongTarget, errNoMGS, 0)
+		return t.end(status.WrongTarget, command.ErrNoMGS, 0)
 	}
 	inner, err := t.s.o.Tunnel(t.s.ctx)
 	if err != nil {

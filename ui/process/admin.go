@@ -16,12 +16,12 @@ type dashAdmin struct{ p *Process }
 
 // Obey implements dash.Admin.
 func (a dashAdmin) Obey(ctx context.Context, q *auth.Order) (auth.Outcome, error) {
-	return a.p.obey(ctx, q)
+	return a.p.node.Load().Obey(ctx, q)
 }
 
 // ChangePool implements dash.Admin.
 func (a dashAdmin) ChangePool(ctx context.Context, verb, name string, osts []uint32) ([]error, error) {
-	return a.p.changePool(ctx, verb, name, osts)
+	return a.p.node.Load().ChangePool(ctx, verb, name, osts)
 }
 
 // Nodemaps implements dash.Admin.

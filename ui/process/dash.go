@@ -32,10 +32,10 @@ func (p *Process) makeDash() error {
 	o.JobReads = p.jobReads
 	o.Proxies = p.cfg.HTTPProxies
 	if p.cfg.HostMGS {
-		o.Permanent, o.Admin = p.setPermanent, dashAdmin{p}
+		o.Commands = p.commands
+		o.Admin = dashAdmin{p}
 		o.AdminJobs, o.Largest = &p.adminJobs, p.largest
-		o.Manage, o.Accounts, o.ChangeGroup = p.manage, p.accounts, group{p}.Change
-		o.Snapshots = p.askSnapshots
+		o.Accounts = p.accounts
 	}
 	if len(p.cfg.Targets) > 0 {
 		o.Offline = p.isOffline

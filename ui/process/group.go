@@ -2,7 +2,6 @@ package process
 
 import (
 	"context"
-	"encoding/json"
 	"strconv"
 	"strings"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/ui/dash"
@@ -18,9 +18,9 @@ import (
 
 // What a follower asks of the leader's process.
 const (
-	verbParam     = "ui.param"
-	verbDashboard = "ui.dashboard"
-	verbQuota     = "ui.quota"
+	verbParam     command.Verb[param.Relayed, param.RelayReply] = "ui.param"
+	verbDashboard command.Verb[dashboardRequest, []byte]        = "ui.dashboard"
+	verbQuota     command.Verb[int, []dash.QuotaID]             = "ui.quota"
 )
 
 // dashboardRequest is a request of a follower's dashboard to another process. It goes through the leader, because only requests from the
@@ -30,21 +30,13 @@ type dashboardRequest struct {
 	Question []byte
 }
 
-func handleAtLeader[T any](n *server.Node, verb string, fn func(context.Context, T) (any, error)) {
-	n.HandleAtLeader(verb, func(ctx context.Context, in json.RawMessage) (any, error) {
-		var q T
-		if err := json.Unmarshal(in, &q); err != nil {
-			return nil, status.Errorf(status.Protocol, "%s: %v", verb, err)
-		}
-		return fn(ctx, q)
-	})
-}
-
 // serveFollowers lets the other replicas' lctl and dashboards use this process while it leads.
 func (p *Process) serveFollowers(n *server.Node) {
-	handleAtLeader(n, verbParam, func(_ context.Context, q param.Relayed) (any, error) { return q.Serve(p.stats, p.cfg.FSName, p.log) })
-	handleAtLeader(n, verbQuota, func(ctx context.Context, limit int) (any, error) { return p.nearLimit(ctx, limit) })
-	handleAtLeader(n, verbDashboard, func(ctx context.Context, q dashboardRequest) (any, error) {
+	verbParam.Handle(n, func(_ context.Context, q param.Relayed) (param.RelayReply, error) {
+		return q.Serve(p.stats, p.cfg.FSName, p.log)
+	})
+	verbQuota.Handle(n, p.nearLimit)
+	verbDashboard.Handle(n, func(ctx context.Context, q dashboardRequest) ([]byte, error) {
 		if q.Node == dash.Leader {
 			return p.answer(ctx, q.Question, true)
 		}
@@ -78,9 +70,8 @@ func (g group) Status() *membership.Status {
 func (g group) Follows() bool { return g.p.follower() != nil }
 
 // Relay implements param.Group.
-func (g group) Relay(ctx context.Context, q param.Relayed) (reply param.RelayReply, err error) {
-	err = g.p.node.Load().AskLeader(ctx, verbParam, q, &reply)
-	return reply, err
+func (g group) Relay(ctx context.Context, q param.Relayed) (param.RelayReply, error) {
+	return verbParam.Call(ctx, g.p.node.Load(), q)
 }
 
 // startWait bounds the wait of Change for the start of its own node, which may need other hosts.
@@ -95,7 +86,7 @@ func (g group) Change(ctx context.Context, verb, node string) error {
 	}
 	switch n := g.p.node.Load(); {
 	case n == nil:
-		return errStarting
+		return command.ErrStarting
 	case verb == param.GroupTransfer:
 		return n.TransferLeader(ctx, node)
 	case verb == param.GroupRemove:

@@ -6,13 +6,14 @@ import (
 	"testing/synctest"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/server"
 )
 
 func TestChangeOfTheGroupWaitsForTheNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := group{&Process{hasNode: make(chan struct{})}}
-		if err := g.Change(t.Context(), "unknown", ""); !errors.Is(err, errStarting) {
+		if err := g.Change(t.Context(), "unknown", ""); !errors.Is(err, command.ErrStarting) {
 			t.Errorf("on a node that never starts: %v", err)
 		}
 		result := make(chan error, 1)

@@ -84,8 +84,7 @@ func (l *link) Gather(ctx context.Context, seen uint64, watched bool) ([]dash.Wo
 // Ask implements dash.Link.
 func (l *link) Ask(ctx context.Context, node string, question []byte) (reply []byte, err error) {
 	if node == dash.Leader && l.p.cfg.HostMGS && l.p.node.Load() != nil || l.p.follower() != nil {
-		err = l.p.node.Load().AskLeader(ctx, verbDashboard, dashboardRequest{node, question}, &reply)
-		return reply, err
+		return verbDashboard.Call(ctx, l.p.node.Load(), dashboardRequest{node, question})
 	}
 	m, err := l.mgc()
 	if err != nil {

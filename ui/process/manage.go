@@ -6,18 +6,26 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/account"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/base/atomicfile"
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/ui/internal/manage"
-	"github.com/strakefs/strake/ui/internal/snapadmin"
 )
 
-// startManager starts accounts, alerts and the access to snapshots. Precondition: the process hosts the MGS.
+// makeCommands makes the dispatcher, with the commands that run in the process which a user has reached. The node adds
+// those that the leader executes.
+func (p *Process) makeCommands() {
+	p.commands = command.NewDispatcher(p.stats, p.tasks)
+	manage.Command.OfferLocally(p.commands, p.manage)
+	command.Group.OfferLocally(p.commands, func(ctx context.Context, q command.GroupChange, _ string) (command.NoReply, error) {
+		return nil, group{p}.Change(ctx, q.Verb, q.Node)
+	})
+}
+
+// startManager starts accounts and alerts. Precondition: the process hosts the MGS.
 func (p *Process) startManager(n *server.Node) {
-	p.snapshots.Store(snapadmin.Start(n, p.stats))
 	p.manager.Store(manage.Start(manage.Options{
 		FSName: p.cfg.FSName, Node: n, Documents: n.Documents(), Health: p.dash.Verdicts().Health, Registry: p.stats, Log: p.log,
 		OwnLedger: ledgerFile{path: p.homePath("alerts"), offline: p.isOffline},
@@ -25,10 +33,10 @@ func (p *Process) startManager(n *server.Node) {
 }
 
 // manage is strake user, strake alert and strake maintenance, and the same on the dashboard.
-func (p *Process) manage(ctx context.Context, q manage.Request) (manage.Reply, error) {
+func (p *Process) manage(ctx context.Context, q manage.Request, _ string) (manage.Reply, error) {
 	m := p.manager.Load()
 	if m == nil {
-		return manage.Reply{}, status.Errorf(status.NotConnected, "%v", errStarting)
+		return manage.Reply{}, command.ErrStarting
 	}
 	return m.Do(ctx, q)
 }
@@ -47,9 +55,7 @@ func (p *Process) upkeep(n *server.Node) health.Upkeep {
 		u.Undelivered = m.Undelivered()
 		u.Silences = m.Silences()
 	}
-	if s := p.snapshots.Load(); s != nil {
-		u.Snapshots = s.Health()
-	}
+	u.Snapshots = p.snapshots.get(p.tasks, n.Snapshots)
 	return u
 }
 

@@ -2,7 +2,6 @@ package process
 
 import (
 	"context"
-	"errors"
 	"net"
 	"os"
 	"path/filepath"
@@ -11,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/ui/param"
 )
 
@@ -24,9 +23,9 @@ func (p *Process) startParam() {
 		Registry: p.stats, Role: p.cfg.Roles.String(), FSName: p.cfg.FSName, Version: p.version, PID: p.worker.PID, Log: p.log,
 	}
 	if p.cfg.HostMGS {
-		o.Permanent, o.Pool, o.Tunnel = p.setPermanent, p.changePool, p.tunnel
-		o.Obey, o.Manage, o.Group = p.obey, p.manage, group{p}
-		o.Snapshots = p.askSnapshots
+		o.Commands = p.commands
+		o.Tunnel = p.tunnel
+		o.Group = group{p}
 	}
 	for _, t := range p.cfg.Targets {
 		o.Data = append(o.Data, p.prober.Resolved(t.Dir))
@@ -86,7 +85,7 @@ const tunnelTime = 8 * time.Second
 func (p *Process) tunnel(ctx context.Context) (net.Conn, error) {
 	n := p.node.Load()
 	if n == nil {
-		return nil, errStarting
+		return nil, command.ErrStarting
 	}
 	if g := n.Replicas(); !g.Leads() {
 		leader := g.Leader()
@@ -98,36 +97,6 @@ func (p *Process) tunnel(ctx context.Context) (net.Conn, error) {
 		return rpc.DialTunnel(ctx, n.Network(), leader.Address, "MGS")
 	}
 	return n.Network().Dial(ctx, n.MGSAddresses()[0])
-}
-
-// errStarting is what lctl gets before there is an MGS.
-var errStarting = errors.New("the MGS is starting, try again")
-
-// setPermanent is `lctl set_param -P` at the MGS of this process.
-func (p *Process) setPermanent(ctx context.Context, name, value string) error {
-	n := p.node.Load()
-	if n == nil {
-		return errStarting
-	}
-	return n.SetPermanent(ctx, name, value)
-}
-
-// changePool is `lctl pool_new` and the like at the MGS of this process.
-func (p *Process) changePool(ctx context.Context, verb, name string, osts []uint32) ([]error, error) {
-	n := p.node.Load()
-	if n == nil {
-		return nil, errStarting
-	}
-	return n.ChangePool(ctx, verb, name, osts)
-}
-
-// obey is `strake token` and `strake node` at the authority of this process.
-func (p *Process) obey(ctx context.Context, q *auth.Order) (auth.Outcome, error) {
-	n := p.node.Load()
-	if n == nil {
-		return auth.Outcome{}, status.Errorf(status.NotConnected, "%v", errStarting)
-	}
-	return n.Obey(ctx, q)
 }
 
 // ParamSocket is where lctl reaches this process, "" if it cannot.

@@ -20,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/base/disks"
 	"github.com/strakefs/strake/internal/mountpoint"
 	"github.com/strakefs/strake/internal/mountwatch"
@@ -29,7 +30,6 @@ import (
 	"github.com/strakefs/strake/ui/dash"
 	"github.com/strakefs/strake/ui/internal/manage"
 	"github.com/strakefs/strake/ui/internal/owners"
-	"github.com/strakefs/strake/ui/internal/snapadmin"
 	"github.com/strakefs/strake/ui/metrics"
 	"github.com/strakefs/strake/ui/param"
 )
@@ -58,8 +58,10 @@ type Process struct {
 	crashes crashLog
 	failed  atomic.Bool // a part has failed, so the stop counts as a crash
 
-	manager   atomic.Pointer[manage.Manager]    // nil unless the process hosts the MGS and has started
-	snapshots atomic.Pointer[snapadmin.Service] // nil as manager is
+	manager   atomic.Pointer[manage.Manager] // nil unless the process hosts the MGS and has started
+	commands  *command.Dispatcher            // nil unless the process hosts the MGS
+	tasks     *admin.Tasks                   // polled commands, and reads of the snapshots' health
+	snapshots snapshotHealth
 
 	adminJobs admin.Jobs  // filled by the node, and used by the dashboard
 	mountJobs fusefs.Jobs // shared by the mounts
@@ -68,16 +70,23 @@ type Process struct {
 // closeLimit bounds the stop of what had started when a later part could not.
 const closeLimit = 5 * time.Second
 
+// tasksLimit bounds the wait for the tasks while the process stops.
+const tasksLimit = time.Second
+
 // Start starts what cfg asks for and returns when it can be used. An error leaves nothing running.
 func Start(ctx context.Context, cfg config.Config, version string, log *slog.Logger) (*Process, error) {
 	return newProcess(cfg, version, log).startOrStop(ctx)
 }
 
 func newProcess(cfg config.Config, version string, log *slog.Logger) *Process {
-	return &Process{
+	p := &Process{
 		cfg: cfg, log: log, version: version, started: time.Now(), stats: stats.NewRegistry(), gone: make(chan struct{}),
-		hasNode: make(chan struct{}), worker: new(takeover.Worker),
+		hasNode: make(chan struct{}), worker: new(takeover.Worker), tasks: admin.NewTasks(),
 	}
+	if cfg.HostMGS {
+		p.makeCommands()
+	}
+	return p
 }
 
 func (p *Process) startOrStop(ctx context.Context) (*Process, error) {
@@ -146,12 +155,16 @@ func (p *Process) startNode(ctx context.Context, fails *failpoint.Set) (*server.
 	node, err := server.Start(ctx, server.Options{
 		Config: p.cfg, Log: p.log, Stats: p.stats, FailPoints: fails, Answer: p.answer, StateDir: disks.StateDir(),
 		AdminJobs: &p.adminJobs, Verdict: p.dash.Verdicts().Public, Inherited: p.worker.Credential, Hold: p.worker.Hold,
+		Commands: p.commands,
 	})
 	if err != nil {
 		return nil, err
 	}
 	if len(p.cfg.Targets) > 0 {
 		p.countCrashes(node.SoundDirs)
+	}
+	if p.cfg.HostMGS {
+		p.commands.SetReady() // Before the node is published: whoever sees it serve may send a command.
 	}
 	p.node.Store(node)
 	close(p.hasNode)
@@ -327,9 +340,7 @@ func (p *Process) stop(ctx context.Context, guardOf func(dir string) mountpoint.
 	if m := p.manager.Load(); m != nil {
 		m.Close()
 	}
-	if s := p.snapshots.Load(); s != nil {
-		s.Close()
-	}
+	p.tasks.Stop(tasksLimit)
 	if p.dash != nil {
 		p.dash.Leave()
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/dash"
 )
@@ -21,8 +22,7 @@ func (p *Process) quota() func(context.Context, int) ([]dash.QuotaID, error) {
 	}
 	return func(ctx context.Context, limit int) (ids []dash.QuotaID, err error) {
 		if n := p.follower(); n != nil && n.Replicas().Serving {
-			err = n.AskLeader(ctx, verbQuota, limit, &ids)
-			return ids, err
+			return verbQuota.Call(ctx, n, limit)
 		}
 		return p.nearLimit(ctx, limit)
 	}
@@ -87,7 +87,7 @@ func (p *Process) named(ctx context.Context, ids []dash.QuotaID) []dash.QuotaID 
 func (p *Process) limitsOf(ctx context.Context, c dash.QuotaChange) (dash.QuotaID, error) {
 	master := p.quotaMaster()
 	if master == nil {
-		return dash.QuotaID{}, errStarting
+		return dash.QuotaID{}, command.ErrStarting
 	}
 	q, r := &wirepb.QuotactlRequest{Cmd: quotaGet, Kind: uint32(slices.Index(quotaKinds[:], c.Kind)), Id: c.ID}, &wirepb.QuotactlReply{}
 	if c.Default {
@@ -119,7 +119,7 @@ func (p *Process) setQuota() func(context.Context, dash.QuotaChange) error {
 	return func(ctx context.Context, c dash.QuotaChange) error {
 		master := p.quotaMaster()
 		if master == nil {
-			return errStarting
+			return command.ErrStarting
 		}
 		q := &wirepb.QuotactlRequest{Cmd: quotaSet, Kind: uint32(slices.Index(quotaKinds[:], c.Kind)), Id: c.ID, Limits: &wirepb.QuotaLimits{}}
 		if q.Kind == 0 || q.Kind >= uint32(len(quotaKinds)) {

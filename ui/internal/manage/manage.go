@@ -2,10 +2,8 @@ package manage
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,12 +12,22 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/account"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/admin/alert"
+	"github.com/strakefs/strake/internal/admin/audit"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/maintenance"
 	"github.com/strakefs/strake/internal/membership"
-	"github.com/strakefs/strake/ui/internal/audit"
 )
+
+// Command carries a Request to [Manager.Do]. It has no Audit: the leader records a change when it stores it.
+var Command = command.Spec[Request, Reply]{
+	Verb:       "manage",
+	ViewersMay: func(q Request) bool { return q.Verb == List },
+	By:         func(q *Request) *string { return &q.By },
+	Preview:    func(q *Request) *bool { return &q.Preview },
+}
 
 // Verb is what a Request asks.
 type Verb string
@@ -82,10 +90,9 @@ type Reply struct {
 
 // Node is the server of this process. Package server describes the methods.
 type Node interface {
+	command.Leader
 	HasMDT() bool
 	Replicas() membership.Status
-	AskLeader(ctx context.Context, verb string, in, out any) error
-	HandleAtLeader(verb string, fn func(ctx context.Context, in json.RawMessage) (any, error))
 	Maintain(ctx context.Context, q maintenance.Order) (maintenance.Verdict, error)
 }
 
@@ -115,33 +122,23 @@ type Manager struct {
 	mirror   mirror
 	// shared runs the shared ledger, and is nil unless this process serves the MDT.
 	shared atomic.Pointer[alert.Watcher]
-
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	tasks  *admin.Tasks
 }
 
 // What followers ask of the leader.
 const (
-	verbSettings = "manage.settings"
-	verbRequest  = "manage.request"
+	verbSettings command.Verb[struct{}, *settings] = "manage.settings"
+	verbRequest  command.Verb[Request, Reply]      = "manage.request"
 )
 
 // Start starts a manager. Close must follow.
 func Start(o Options) *Manager {
-	m := &Manager{o: o, changing: semaphore.NewWeighted(1)}
+	m := &Manager{o: o, changing: semaphore.NewWeighted(1), tasks: admin.NewTasks()}
 	m.mirror = mirror{node: o.Node, documents: o.Documents, wanted: make(chan chan bool)}
-	o.Node.HandleAtLeader(verbSettings, func(context.Context, json.RawMessage) (any, error) { return readSettings(o.Documents) })
-	o.Node.HandleAtLeader(verbRequest, func(ctx context.Context, in json.RawMessage) (any, error) {
-		var q Request
-		if err := json.Unmarshal(in, &q); err != nil {
-			return nil, status.Errorf(status.Protocol, "%s: %v", verbRequest, err)
-		}
-		return m.serve(ctx, &q)
-	})
-	ctx, cancel := context.WithCancel(context.Background())
-	m.cancel = cancel
-	m.running.Go(func() { m.mirror.run(ctx) })
-	m.running.Go(func() { m.watch(ctx) })
+	verbSettings.Handle(o.Node, func(context.Context, struct{}) (*settings, error) { return readSettings(o.Documents) })
+	verbRequest.Handle(o.Node, m.serve)
+	m.tasks.Go(m.mirror.run)
+	m.tasks.Go(m.watch)
 	return m
 }
 
@@ -149,18 +146,7 @@ func Start(o Options) *Manager {
 const closeTime = 3 * time.Second
 
 // Close stops the alerts and the mirror.
-func (m *Manager) Close() {
-	m.cancel()
-	stopped := make(chan struct{})
-	go func() {
-		m.running.Wait()
-		close(stopped)
-	}()
-	select {
-	case <-stopped:
-	case <-time.After(closeTime):
-	}
-}
+func (m *Manager) Close() { m.tasks.Stop(closeTime) }
 
 // Accounts returns the accounts from memory. With fresh it first asks the leader, for two seconds at most, and confirmed says that it has replied.
 func (m *Manager) Accounts(ctx context.Context, fresh bool) (_ account.Book, confirmed bool) {
@@ -178,7 +164,7 @@ func (m *Manager) Do(ctx context.Context, q Request) (r Reply, err error) {
 		r.Node = m.origin().Node
 		err = m.sendTest(ctx, &q)
 	default:
-		err = m.o.Node.AskLeader(ctx, verbRequest, q, &r)
+		r, err = verbRequest.Call(ctx, m.o.Node, q)
 	}
 	if q.Verb == AddSilence && err == nil {
 		for _, f := range m.o.Health(ctx).Health.Findings {
@@ -212,29 +198,33 @@ func (m *Manager) sendTest(ctx context.Context, q *Request) error {
 }
 
 // serve runs on the leader.
-func (m *Manager) serve(ctx context.Context, q *Request) (*Reply, error) {
+func (m *Manager) serve(ctx context.Context, q Request) (Reply, error) {
 	if err := m.changing.Acquire(ctx, 1); err != nil {
-		return nil, err
+		return Reply{}, err
 	}
 	defer m.changing.Release(1)
 	s, err := readSettings(m.o.Documents)
 	if err != nil {
-		return nil, err
+		return Reply{}, err
 	}
 	if q.Verb != List {
-		subject, title, err := s.change(q)
+		subject, title, err := s.change(&q)
 		if err != nil {
-			return nil, err
+			return Reply{}, err
 		}
 		if !q.Preview {
 			if err := writeSettings(ctx, m.o.Documents, s); err != nil {
-				return nil, err
+				return Reply{}, err
 			}
 			audit.Trail{Registry: m.o.Registry, By: q.By}.Note(subject, title)
 			m.mirror.refresh(ctx)
 		}
 	}
-	return &Reply{Accounts: s.Accounts.List(), Destinations: m.shared.Load().List(s.destinations()), Silences: s.Silences.Current(time.Now())}, nil
+	return Reply{
+		Accounts:     s.Accounts.List(),
+		Destinations: m.shared.Load().List(s.destinations()),
+		Silences:     s.Silences.Current(time.Now()),
+	}, nil
 }
 
 // change applies a request, and describes it for the audit.

@@ -126,9 +126,11 @@ func (m *mirror) run(ctx context.Context) {
 func (m *mirror) fetch(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, refreshTime)
 	defer cancel()
-	if s := new(settings); m.node.Replicas().Serving && m.node.AskLeader(ctx, verbSettings, struct{}{}, s) == nil {
-		m.last.Store(s)
-		return true
+	if m.node.Replicas().Serving {
+		if s, err := verbSettings.Call(ctx, m.node, struct{}{}); err == nil {
+			m.last.Store(s)
+			return true
+		}
 	}
 	if m.last.Load() != nil {
 		return false

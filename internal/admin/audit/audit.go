@@ -9,10 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/snapshots"
 )
 
 // Trail records one user's changes as events. Call its methods after a change has been accepted.
@@ -93,66 +91,6 @@ func nodemapCommand(path string) string {
 		return "lifetime"
 	default:
 		return "modify " + strings.ReplaceAll(rest, ".", " ")
-	}
-}
-
-// Permanent records a permanent parameter, or its removal if value is empty.
-func (t Trail) Permanent(name, value string) {
-	if value == "" {
-		t.Note(name, "is no longer set permanently")
-	} else {
-		t.Note(name, fmt.Sprintf("was set to %q permanently", value))
-	}
-}
-
-// Pool records a change of a pool. each has an error or nil for every index in osts.
-func (t Trail) Pool(verb, name string, osts []uint32, each []error) {
-	words := []string{map[string]string{"new": "was created", "destroy": "was destroyed", "add": "has gained", "remove": "has lost"}[verb]}
-	for i, err := range each {
-		if err == nil {
-			words = append(words, fmt.Sprintf("OST%04x", osts[i]))
-		}
-	}
-	if len(osts) == 0 || len(words) > 1 {
-		t.Note("pool "+name, strings.Join(words, " "))
-	}
-}
-
-// Snapshot records the creation or destruction of a snapshot, or with an error that it has failed.
-func (t Trail) Snapshot(o snapshots.Order, err error) {
-	done := "created"
-	if o.Verb == snapshots.Destroy {
-		done = "destroyed"
-	}
-	e := stats.Event{Kind: stats.EventChange, Subject: "snapshot " + o.Name, Title: "was " + done, By: t.By}
-	if err != nil {
-		e.Title = "could not be " + done
-		e.Cause = err.Error()
-	}
-	t.Registry.Note(e)
-}
-
-// Order records an order to the certificate authority. nodes are those of its outcome.
-func (t Trail) Order(q *auth.Order, nodes []auth.Node) {
-	switch q.Verb {
-	case auth.VerbToken:
-		title := fmt.Sprintf("was made for %s with role %v, valid for %v", cmp.Or(q.Name, "any node"), q.Roles, q.TTL)
-		if q.Root {
-			title += ", with root's rights"
-		}
-		t.Note("a token", title)
-	case auth.VerbRevoke:
-		for _, n := range nodes {
-			t.Note(n.Name, "was revoked from the file system")
-		}
-	case auth.VerbRevokeToken:
-		t.Note("token "+q.Name, "was revoked")
-	case auth.VerbRotate:
-		t.Note("the keys", "are being replaced")
-	case auth.VerbRetire:
-		t.Note("the old keys", "were retired")
-	case auth.VerbRelease:
-		t.Note(q.Name, "was released to another node")
 	}
 }
 

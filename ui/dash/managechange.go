@@ -14,44 +14,12 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/account"
 	"github.com/strakefs/strake/internal/admin/alert"
+	"github.com/strakefs/strake/internal/admin/command"
 	"github.com/strakefs/strake/internal/base/units"
 	"github.com/strakefs/strake/internal/maintenance"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/ui/internal/manage"
 )
-
-// upkeeper makes the plans about maintenance, replicas, tokens, alerts and accounts.
-type upkeeper struct {
-	// These are Options.Manage, ChangeGroup and Admin.
-	do          func(context.Context, manage.Request) (manage.Reply, error)
-	changeGroup func(ctx context.Context, verb, node string) error
-	admin       Admin
-
-	self func() Self
-	// obey gives the authority an order, and note records another change. Both name the visitor in the audit.
-	obey func(echo.Context, *auth.Order) (auth.Outcome, error)
-	note func(c echo.Context, subject, title string)
-}
-
-func (u *upkeeper) manage(c echo.Context, q manage.Request) (manage.Reply, error) {
-	if u.do == nil {
-		return manage.Reply{}, errors.New("this process keeps no accounts, alerts and maintenance")
-	}
-	q.By = whoIs(c)
-	return u.do(c.Request().Context(), q)
-}
-
-// planRequest has a request checked now, and made when the plan runs.
-func (u *upkeeper) planRequest(c echo.Context, q manage.Request, p *plan) error {
-	p.run = func(context.Context) error {
-		_, err := u.manage(c, q)
-		return err
-	}
-	preview := q
-	preview.Preview = true
-	_, err := u.manage(c, preview)
-	return err
-}
 
 // maintenanceChange is the body of POST /api/v1/cluster/maintenance.
 type maintenanceChange struct {
@@ -60,7 +28,7 @@ type maintenanceChange struct {
 	ForSec amount `json:"forSec,omitempty"`
 }
 
-func (u *upkeeper) planMaintenance(c echo.Context, q *maintenanceChange, p *plan) error {
+func (s *Server) planMaintenance(c echo.Context, q *maintenanceChange, p *plan) error {
 	seconds, err := readAmount("The time in maintenance", q.ForSec, units.Seconds)
 	if err != nil {
 		return err
@@ -69,21 +37,21 @@ func (u *upkeeper) planMaintenance(c echo.Context, q *maintenanceChange, p *plan
 	if *seconds == 0 || *seconds > uint64(maintenance.MaxDuration.Seconds()) {
 		return invalid("maintenance lasts from a second to seven days")
 	}
-	obey := func(verb maintenance.Verb) (maintenance.Verdict, error) {
-		order := maintenance.Order{Verb: verb, Host: q.Host, For: time.Duration(*seconds) * time.Second}
-		r, err := u.manage(c, manage.Request{Verb: manage.Maintain, Maintenance: order})
+	maintain := func(verb maintenance.Verb) (maintenance.Verdict, error) {
+		request := maintenance.Order{Verb: verb, Host: q.Host, For: time.Duration(*seconds) * time.Second}
+		r, err := execute(c, s.opts.Commands, manage.Command, manage.Request{Verb: manage.Maintain, Maintenance: request})
 		if err == nil && len(r.Verdict.Obstacles) > 0 && verb != maintenance.Returned {
 			err = errors.New(q.Host + " cannot be stopped now: " + strings.Join(r.Verdict.Obstacles, "; "))
 		}
 		return r.Verdict, err
 	}
 	p.run = func(context.Context) error {
-		_, err := obey(maintenance.Verb(q.Action))
+		_, err := maintain(maintenance.Verb(q.Action))
 		return err
 	}
 	switch maintenance.Verb(q.Action) {
 	case maintenance.Enter:
-		v, err := obey(maintenance.Check)
+		v, err := maintain(maintenance.Check)
 		p.add(v.Host.String(), serviceState(&v), "in maintenance for "+secondsText(*seconds))
 		if v.Successor != "" {
 			p.add("The MDT's leader", "on this host", v.Successor)
@@ -92,7 +60,7 @@ func (u *upkeeper) planMaintenance(c echo.Context, q *maintenanceChange, p *plan
 		p.Command = shellLine("strake", "maintenance", "enter", q.Host, "--for", (time.Duration(*seconds) * time.Second).String())
 		return err
 	case maintenance.Leave:
-		v, err := obey(maintenance.Returned)
+		v, err := maintain(maintenance.Returned)
 		p.add(v.Host.String(), serviceState(&v), "in service")
 		p.Note = "It is back, and all copies are in sync."
 		if len(v.Obstacles) > 0 {
@@ -118,10 +86,10 @@ type replicaChange struct {
 	Action string `json:"action" enum:"transfer,remove"`
 }
 
-func (u *upkeeper) planReplica(c echo.Context, q *replicaChange, p *plan) error {
-	group := cmp.Or(u.self().Group, new(membership.Status))
+func (s *Server) planReplica(c echo.Context, q *replicaChange, p *plan) error {
+	group := cmp.Or(s.feed.self().Group, new(membership.Status))
 	i := slices.IndexFunc(group.Replicas, func(r membership.Replica) bool { return r.Node == q.Node })
-	if i < 0 || u.changeGroup == nil {
+	if i < 0 || !command.Group.IsOffered(s.opts.Commands) {
 		return status.Errorf(status.NotExist, "the MDT has no replica %.80q", q.Node)
 	}
 	switch q.Action {
@@ -139,24 +107,25 @@ func (u *upkeeper) planReplica(c echo.Context, q *replicaChange, p *plan) error 
 	}
 	p.Command = shellLine("lctl", "replica_"+q.Action, q.Node)
 	p.run = func(ctx context.Context) error {
-		if err := u.changeGroup(ctx, q.Action, q.Node); err != nil {
+		change := command.GroupChange{Verb: q.Action, Node: q.Node}
+		if _, err := command.Group.Do(ctx, s.opts.Commands, userOf(c), change); err != nil {
 			return err
 		}
-		u.note(c, "the MDT's group", "was changed: replica_"+q.Action+" "+q.Node)
+		s.logChange(c, "the MDT's group was changed: replica_"+q.Action+" "+q.Node)
 		return nil
 	}
 	return nil
 }
 
-func (u *upkeeper) planTokenRevocation(c echo.Context, q *revocation, p *plan) error {
-	list, err := u.admin.Obey(c.Request().Context(), &auth.Order{Verb: auth.VerbTokens})
+func (s *Server) planTokenRevocation(c echo.Context, q *revocation, p *plan) error {
+	list, err := execute(c, s.opts.Commands, command.Authority, auth.Order{Verb: auth.VerbTokens})
 	if !slices.ContainsFunc(list.Tokens, func(t auth.ListedToken) bool { return t.ID == q.ID }) {
 		return cmp.Or(err, status.Errorf(status.NotExist, "no valid token has the ID %.20q", q.ID))
 	}
 	p.add("Token "+q.ID, "valid", "revoked")
 	p.Note, p.Command = "Nodes that have joined with it stay.", shellLine("strake", "token", "revoke", q.ID)
 	p.run = func(context.Context) error {
-		_, err := u.obey(c, &auth.Order{Verb: auth.VerbRevokeToken, Name: q.ID})
+		_, err := s.changeAuthority(c, &auth.Order{Verb: auth.VerbRevokeToken, Name: q.ID})
 		return err
 	}
 	return nil
@@ -176,17 +145,17 @@ type accountChange struct {
 	Token    bool   `json:"token,omitempty"`
 }
 
-func (u *upkeeper) planAccount(c echo.Context, q *accountChange, p *plan) error {
+func (s *Server) planAccount(c echo.Context, q *accountChange, p *plan) error {
 	p.add("Account "+q.Name, "", string(q.Role))
-	return u.planSecret(c, manage.AddAccount, q, p)
+	return s.planSecret(c, manage.AddAccount, q, p)
 }
 
-func (u *upkeeper) planAccountSecret(c echo.Context, q *accountChange, p *plan) error {
+func (s *Server) planAccountSecret(c echo.Context, q *accountChange, p *plan) error {
 	p.add("The sessions of "+q.Name, "valid", "ended")
-	return u.planSecret(c, manage.SetSecrets, q, p)
+	return s.planSecret(c, manage.SetSecrets, q, p)
 }
 
-func (u *upkeeper) planSecret(c echo.Context, verb manage.Verb, q *accountChange, p *plan) (err error) {
+func (s *Server) planSecret(c echo.Context, verb manage.Verb, q *accountChange, p *plan) (err error) {
 	a, token := account.Account{Name: q.Name, Role: q.Role}, ""
 	switch {
 	case q.Token && q.Password != "":
@@ -200,7 +169,8 @@ func (u *upkeeper) planSecret(c echo.Context, verb manage.Verb, q *accountChange
 		}
 		p.Note = "The password is valid on the dashboard of every replica."
 	}
-	err = u.planRequest(c, manage.Request{Verb: verb, Account: a}, p)
+	request := manage.Request{Verb: verb, Account: a}
+	err = planCommand(c, s.opts.Commands, manage.Command, request, p)
 	store := p.run
 	p.run = func(ctx context.Context) error {
 		p.Paste = token
@@ -209,13 +179,14 @@ func (u *upkeeper) planSecret(c echo.Context, verb manage.Verb, q *accountChange
 	return err
 }
 
-func (u *upkeeper) planAccountRemoval(c echo.Context, q *byName, p *plan) error {
+func (s *Server) planAccountRemoval(c echo.Context, q *byName, p *plan) error {
 	p.add("Account "+q.Name, "exists", "")
 	p.Note, p.Command = "Its sessions end. The secret in admin.token goes on working.", shellLine("strake", "user", "remove", q.Name)
-	return u.planRequest(c, manage.Request{Verb: manage.RemoveAccount, Account: account.Account{Name: q.Name}}, p)
+	request := manage.Request{Verb: manage.RemoveAccount, Account: account.Account{Name: q.Name}}
+	return planCommand(c, s.opts.Commands, manage.Command, request, p)
 }
 
-// upkeepView is the part of a siteView that this file changes.
+// upkeepView is the part of a siteView that this file changes. Its name is that of a schema in openapi.json.
 type upkeepView struct {
 	Maintenance *maintenance.Window `json:"maintenance,omitempty"`
 	Tokens      []auth.ListedToken  `json:"tokens,omitempty"`
@@ -224,14 +195,17 @@ type upkeepView struct {
 	Silences    []alert.Silence     `json:"silences,omitempty"`
 }
 
-func (u *upkeeper) view(c echo.Context) (v upkeepView, err error) {
-	if u.do == nil {
+func (s *Server) managed(c echo.Context) (v upkeepView, err error) {
+	if !manage.Command.IsOffered(s.opts.Commands) {
 		return v, nil
 	}
-	tokens, err := u.admin.Obey(c.Request().Context(), &auth.Order{Verb: auth.VerbTokens})
+	tokens, err := execute(c, s.opts.Commands, command.Authority, auth.Order{Verb: auth.VerbTokens})
 	if err != nil {
 		return v, err
 	}
-	r, err := u.manage(c, manage.Request{Verb: manage.List})
-	return upkeepView{Maintenance: u.self().Upkeep.Window, Tokens: tokens.Tokens, Alerts: r.Destinations, Accounts: r.Accounts, Silences: r.Silences}, err
+	r, err := execute(c, s.opts.Commands, manage.Command, manage.Request{Verb: manage.List})
+	return upkeepView{
+		Maintenance: s.feed.self().Upkeep.Window, Tokens: tokens.Tokens,
+		Alerts: r.Destinations, Accounts: r.Accounts, Silences: r.Silences,
+	}, err
 }

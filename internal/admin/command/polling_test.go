@@ -1,4 +1,4 @@
-package snapadmin
+package command
 
 import (
 	"context"
@@ -11,15 +11,16 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/snapshots"
 )
 
-// fakeNode ends a request after a minute, as replicas do.
+// fakeNode ends a poll after a minute, as replicas do.
 type fakeNode struct {
-	takes   time.Duration
-	err     error
-	calls   int
-	handler func(context.Context, json.RawMessage) (any, error)
+	takes    time.Duration
+	err      error
+	calls    int
+	handlers map[string]func(context.Context, json.RawMessage) (any, error)
 	// leader returns the node that serves a request; nil for this one.
 	leader func() *fakeNode
 }
@@ -34,21 +35,24 @@ func (n *fakeNode) Snapshots(ctx context.Context, o snapshots.Order) (snapshots.
 	}
 }
 
-func (n *fakeNode) HandleAtLeader(_ string, fn func(context.Context, json.RawMessage) (any, error)) {
-	n.handler = fn
+func (n *fakeNode) HandleAtLeader(verb string, fn func(context.Context, json.RawMessage) (any, error)) {
+	n.handlers[verb] = fn
 }
 
-func (n *fakeNode) AskLeader(ctx context.Context, _ string, in, out any) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
+func (n *fakeNode) AskLeader(ctx context.Context, verb string, in, out any) error {
+	if verb == string(Snapshots.Polling.Verb) {
+		limited, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		ctx = limited
+	}
 	if n.leader != nil {
 		n = n.leader()
 	}
-	if n.handler == nil {
+	if n.handlers[verb] == nil {
 		return status.Errorf(status.NotSystem, "the leader does not know the request")
 	}
 	body, _ := json.Marshal(in)
-	reply, err := n.handler(ctx, body)
+	reply, err := n.handlers[verb](ctx, body)
 	if err != nil {
 		return err
 	}
@@ -56,12 +60,16 @@ func (n *fakeNode) AskLeader(ctx context.Context, _ string, in, out any) error {
 	return json.Unmarshal(body, out)
 }
 
-func start(t *testing.T, n *fakeNode) (*Service, *stats.Registry) {
-	registry := stats.NewRegistry()
-	s := Start(n, registry)
-	t.Cleanup(s.Close)
-	return s, registry
+func start(t *testing.T, n *fakeNode) (*Dispatcher, *stats.Registry) {
+	d := NewDispatcher(stats.NewRegistry(), admin.NewTasks())
+	t.Cleanup(func() { d.tasks.Stop(time.Second) })
+	n.handlers = map[string]func(context.Context, json.RawMessage) (any, error){}
+	Snapshots.OfferAtLeader(d, n, n.Snapshots)
+	d.SetReady()
+	return d, d.registry
 }
+
+var ann = User{Name: "ann", IsAdmin: true}
 
 func createOne() snapshots.Order { return snapshots.Order{Verb: snapshots.Create, Name: "one"} }
 
@@ -84,11 +92,11 @@ func TestChangeOutlastsItsRequests(t *testing.T) {
 				s, registry := start(t, n)
 				ctx, cancel := context.WithTimeout(t.Context(), c.waits)
 				defer cancel()
-				st, err := s.Do(ctx, createOne(), "ann")
+				st, err := Snapshots.Do(ctx, s, ann, createOne())
 				if !errors.Is(err, c.want) || (err == nil && len(st.Snapshots) != 1) {
 					t.Errorf("%+v, %v; want %v", st, err, c.want)
 				}
-				s.tasks.running.Wait()
+				s.tasks.Wait()
 				events := registry.EventsText()
 				if n.calls != 1 || !strings.Contains(events, c.event) || strings.Contains(events, "ann") != (c.event != "") {
 					t.Errorf("%d calls, and the events %q; want one, and %q", n.calls, events, c.event)
@@ -110,7 +118,7 @@ func TestNewLeaderDoesNotRepeatAChange(t *testing.T) {
 			}
 			return second
 		}
-		if _, err := s.Do(t.Context(), createOne(), "ann"); status.Of(err) != status.Again || second.calls != 0 {
+		if _, err := Snapshots.Do(t.Context(), s, ann, createOne()); status.Of(err) != status.Again || second.calls != 0 {
 			t.Errorf("%v, after %d calls", err, second.calls)
 		}
 	})
@@ -118,40 +126,25 @@ func TestNewLeaderDoesNotRepeatAChange(t *testing.T) {
 
 func TestOldLeader(t *testing.T) {
 	s, _ := start(t, &fakeNode{leader: func() *fakeNode { return &fakeNode{} }})
-	if _, err := s.Do(t.Context(), createOne(), "ann"); status.Of(err) != status.NotSupport {
+	if _, err := Snapshots.Do(t.Context(), s, ann, createOne()); status.Of(err) != status.NotSupport {
 		t.Error(err)
 	}
 }
 
 func TestJobsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := start(t, &fakeNode{})
-		s.jobs.execute = func(ctx context.Context, _ snapshots.Order) (snapshots.Status, error) {
+		n := &fakeNode{}
+		s, _ := start(t, n)
+		Snapshots.Verb.Handle(n, func(ctx context.Context, _ snapshots.Order) (snapshots.Status, error) {
 			<-ctx.Done()
 			return snapshots.Status{}, ctx.Err()
-		}
+		})
 		gone, cancel := context.WithCancel(t.Context())
 		cancel()
 		for i := range jobsMax + 1 {
-			if _, err := s.Do(gone, createOne(), "ann"); errors.Is(err, context.Canceled) != (i < jobsMax) {
+			if _, err := Snapshots.Do(gone, s, ann, createOne()); errors.Is(err, context.Canceled) != (i < jobsMax) {
 				t.Fatalf("job %d: %v", i, err)
 			}
-		}
-	})
-}
-
-func TestHealthDoesNotWaitForTheDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := &fakeNode{takes: time.Hour}
-		s, _ := start(t, n)
-		for range 2 {
-			if s.Health() != nil {
-				t.Error("there is a status before the first read has ended")
-			}
-		}
-		s.tasks.running.Wait()
-		if h := s.Health(); h == nil || !h.Damaged || n.calls != 1 {
-			t.Errorf("%+v, after %d reads", h, n.calls)
 		}
 	})
 }
