@@ -30,14 +30,17 @@ func accountants() []accountantLine {
 	var one quota.OneLock
 	free := func(a *quota.Accounts) { _ = a.Admit(1, within); a.Add(0, -1) }
 	locked := func(a *quota.Accounts) { _ = one.Admit(a, 1, within); one.Add(a, 0, -1) }
+	arms := []struct {
+		ownOwners bool
+		op        func(*quota.Accounts)
+	}{{false, free}, {true, free}, {true, locked}}
 	var list []accountantLine
 	for _, threads := range quotaThreads {
 		var rates [3][]float64
-		for range accountantRounds {
-			rates[0] = append(rates[0], account(book, threads, false, free))
-			rates[1] = append(rates[1], account(book, threads, true, free))
-			rates[2] = append(rates[2], account(book, threads, true, locked))
-		}
+		_ = schedule{order: rotating(len(arms)), while: upTo(accountantRounds)}.run(func(_, arm int) error {
+			rates[arm] = append(rates[arm], account(book, threads, arms[arm].ownOwners, arms[arm].op))
+			return nil // No slice fails.
+		})
 		list = append(list, accountantLine{threads, median(rates[0]), median(rates[1]), median(rates[2])})
 	}
 	return list

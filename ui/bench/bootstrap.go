@@ -1,6 +1,8 @@
 package bench
 
 import (
+	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 )
@@ -16,6 +18,46 @@ type interval struct {
 	High     float64 `json:"high"`
 }
 
+func (v interval) String() string {
+	return fmt.Sprintf("%.3f (%.3f to %.3f)", v.Estimate, v.Low, v.High)
+}
+
+// bootstrap gives an estimate the limits of the percentile bootstrap over some rounds. statistic computes the estimate
+// anew from the indices of a resample, or returns false if that has none.
+func bootstrap(estimate float64, rounds int, seed uint64, statistic func(drawn []int) (float64, bool)) interval {
+	random := rand.New(rand.NewPCG(seed, uint64(rounds)))
+	drawn := make([]int, rounds)
+	values := make([]float64, 0, resamples)
+	for range resamples {
+		for i := range drawn {
+			drawn[i] = random.IntN(rounds)
+		}
+		if v, ok := statistic(drawn); ok {
+			values = append(values, v)
+		}
+	}
+	slices.Sort(values)
+	return interval{Estimate: estimate, Low: percentile(values, 0.025), High: percentile(values, 0.975)}
+}
+
+// pick fills into with the values at the indices drawn, and returns it.
+func pick(into, values []float64, drawn []int) []float64 {
+	for i, k := range drawn {
+		into[i] = values[k]
+	}
+	return into
+}
+
+// medianInterval is the bootstrap of a median in closed form, which is cheap enough for thousands of rounds. Its limits
+// are the values whose ranks are 1.96 standard deviations of a fair coin's count away from the middle. It sorts values,
+// which must not be empty.
+func medianInterval(values []float64) interval {
+	slices.Sort(values)
+	n := len(values)
+	outside := max(int((float64(n-1)-1.96*math.Sqrt(float64(n)))/2), 0)
+	return interval{Estimate: percentile(values, 0.5), Low: values[outside], High: values[n-1-outside]}
+}
+
 // medianRatio is the ratio of the medians of two rows that were measured in turn, a[i] beside b[i], with the limits of the
 // percentile bootstrap over the pairs (Efron and Tibshirani, "An Introduction to the Bootstrap", chapter 13): what slowed both of
 // a pair does not widen them. The same seed gives the same limits. Without a pair, or where b's median is 0, it is zero.
@@ -28,20 +70,11 @@ func ratioOf(middle func([]float64) float64, a, b []float64, seed uint64) interv
 	if len(a) == 0 || below == 0 {
 		return interval{}
 	}
-	random := rand.New(rand.NewPCG(seed, uint64(len(a))))
-	one, other := make([]float64, len(a)), make([]float64, len(a))
-	ratios := make([]float64, 0, resamples)
-	for range resamples {
-		for i := range one {
-			k := random.IntN(len(a))
-			one[i], other[i] = a[k], b[k]
-		}
-		if m := middle(other); m > 0 {
-			ratios = append(ratios, middle(one)/m)
-		}
-	}
-	slices.Sort(ratios)
-	return interval{Estimate: middle(a) / below, Low: percentile(ratios, 0.025), High: percentile(ratios, 0.975)}
+	scratch := make([]float64, len(a))
+	return bootstrap(middle(a)/below, len(a), seed, func(drawn []int) (float64, bool) {
+		divisor := middle(pick(scratch, b, drawn))
+		return middle(pick(scratch, a, drawn)) / divisor, divisor > 0
+	})
 }
 
 // pairedRatio is the median of the ratios a[i]/b[i], with the limits of the percentile bootstrap over them: what slows one pair more than
@@ -57,16 +90,10 @@ func pairedRatio(a, b []float64, seed uint64) interval {
 	if len(ratios) == 0 {
 		return interval{}
 	}
-	random := rand.New(rand.NewPCG(seed, uint64(len(ratios))))
-	one, medians := make([]float64, len(ratios)), make([]float64, resamples)
-	for k := range medians {
-		for i := range one {
-			one[i] = ratios[random.IntN(len(ratios))]
-		}
-		medians[k] = sortedMedian(one)
-	}
-	slices.Sort(medians)
-	return interval{Estimate: median(ratios), Low: percentile(medians, 0.025), High: percentile(medians, 0.975)}
+	scratch := make([]float64, len(ratios))
+	return bootstrap(median(ratios), len(ratios), seed, func(drawn []int) (float64, bool) {
+		return sortedMedian(pick(scratch, ratios, drawn)), true
+	})
 }
 
 // within reports whether both limits are no further from the estimate than width.

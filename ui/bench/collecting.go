@@ -67,11 +67,11 @@ lower limit at least 0.97, from 40 slices on.`,
 func (o collectingOptions) run(ctx context.Context, out io.Writer) error {
 	found := make([]collectingSlice, 1+o.slices)
 	random := rand.New(rand.NewPCG(o.seed, 0))
-	machine, err := trial{dir: o.dir, clients: 2, flags: []string{faultInjection}}.run(ctx, func(s *system) (err error) {
-		for i := 0; i < len(found) && err == nil; i++ {
-			found[i], err = o.turn(ctx, s, random)
-		}
-		return err
+	machine, err := trial{dir: o.dir, clients: 2, flags: []string{faultInjection}}.run(ctx, func(s *system) error {
+		return schedule{order: rotating(1), while: upTo(len(found))}.run(func(round, _ int) (err error) {
+			found[round], err = o.turn(ctx, s, random) // The arms take turns within it.
+			return err
+		})
 	})
 	if err != nil {
 		return err
@@ -105,10 +105,8 @@ func (o collectingOptions) turn(ctx context.Context, s *system, random *rand.Ran
 			}
 			return err
 		},
-		look: func() (piece, error) {
-			cpu, err := cpuOf(s.list)
-			return piece{count: work.done(), cpu: cpu}, err
-		}}
+		look: meter(work.done, s.list),
+	}
 	return t.during(ctx, func() error { _, err := work.run(ctx); return err }, work.end)
 }
 

@@ -27,11 +27,12 @@ const pairLife = 10 * time.Second
 
 // compareRun is `strake bench compare` at work.
 type compareRun struct {
-	dir               string
-	only              []string
-	minutes           float64
-	items             int
-	same, json, check bool
+	dir     string
+	only    []string
+	minutes float64
+	items   int
+	same    bool
+	output
 
 	other     string // the binary; empty with --same
 	sequences []*sequenceRun
@@ -159,15 +160,8 @@ func (r *compareRun) run(ctx context.Context, out io.Writer) (err error) {
 			report.Slower = append(report.Slower, row.Row)
 		}
 	}
-	if r.json {
-		err = printJSON(out, report)
-	} else {
-		_, err = fmt.Fprint(out, report)
-	}
-	if err == nil && r.check && len(report.Slower) > 0 {
-		err = fmt.Errorf("bench: slower than %s: %s", report.Against, strings.Join(report.Slower, ", "))
-	}
-	return err
+	missed := missedIf(len(report.Slower) > 0, "slower than %s: %s", report.Against, strings.Join(report.Slower, ", "))
+	return r.publish(out, report, textOf(report), missed)
 }
 
 // next is the sequence that has had the least time, of those that need more rounds; nil if none does. Each gets one round however late it is.
@@ -249,13 +243,14 @@ func (r *compareRun) round(ctx context.Context, pair clusterPair, s *sequenceRun
 		}
 		r.now.begin("%s: %d rounds", row.Row, row.Rounds)
 		var costs [2][]sliceCost
-		for _, arm := range roundOrder() {
+		err := schedule{order: paired, while: upTo(1)}.run(func(_, arm int) error {
 			own := dirs[arm][len(costs[arm])]
 			cost, err := pair.slice(ctx, arm, func() (Rate, error) { return step.run(ctx, own) })
-			if err != nil {
-				return fmt.Errorf("%s: %w", row.Row, err)
-			}
 			costs[arm] = append(costs[arm], cost)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("%s: %w", row.Row, err)
 		}
 		row.add(costs)
 	}

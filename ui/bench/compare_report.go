@@ -92,10 +92,9 @@ func (r compareReport) String() string {
 	text += "pairs are this build / the other; CPU time is in µs for an operation, which for a stream is 1 MiB\n\n"
 	text += "row\tper second\tclient CPU\tserver CPU\trounds\toverlap\twith sync\tratio (95 % limits)\tverdict\n"
 	micros := func(cpu [2]float64) string { return fmt.Sprintf("%.1f / %.1f", 1e6*cpu[armOurs], 1e6*cpu[armControl]) }
-	limits := func(i interval) string { return fmt.Sprintf("%.3f (%.3f to %.3f)", i.Estimate, i.Low, i.High) }
 	for _, row := range r.Rows {
 		text += fmt.Sprintf("%s\t%.0f / %.0f\t%s\t%s\t%d\t%.1f %%\t%s\t%s\t%s\n", row.Row, row.Rates[armOurs], row.Rates[armControl],
-			micros(row.ClientCPU), micros(row.ServerCPU), row.Rounds, 100*row.Overlap, limits(row.Synced), limits(row.Ratio), row.Verdict)
+			micros(row.ClientCPU), micros(row.ServerCPU), row.Rounds, 100*row.Overlap, row.Synced, row.Ratio, row.Verdict)
 	}
 	return inColumns(text)
 }

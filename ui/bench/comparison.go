@@ -3,7 +3,6 @@ package bench
 import (
 	"fmt"
 	"math"
-	"slices"
 	"time"
 )
 
@@ -83,6 +82,20 @@ func (p piece) plus(q piece) piece {
 	return piece{p.count + q.count, p.elapsed + q.elapsed, p.cpu + q.cpu}
 }
 
+// take adds paired rounds, up to the first slice that fails.
+func (c *comparison) take(while func(done int) bool, slice func(arm int) (piece, error)) error {
+	var sums [2]piece
+	enter := func() {
+		c.add(sums)
+		sums = [2]piece{}
+	}
+	return schedule{order: paired, while: while, after: enter}.run(func(_, arm int) error {
+		done, err := slice(arm)
+		sums[arm] = sums[arm].plus(done)
+		return err
+	})
+}
+
 // add enters a round. An arm that stood still counts as one operation, so that the round has a ratio; if both did, it has none.
 func (c *comparison) add(round [2]piece) {
 	var rates [2]float32
@@ -96,8 +109,7 @@ func (c *comparison) add(round [2]piece) {
 	}
 }
 
-// judge brings the figures up to date with the rounds. The percentile bootstrap of a median needs no resampling: its limits are the values whose ranks
-// are 1.96 standard deviations of a fair coin's count away from the middle.
+// judge brings the figures up to date with the rounds.
 func (c *comparison) judge() {
 	n := len(c.Rounds)
 	if n == 0 {
@@ -107,9 +119,10 @@ func (c *comparison) judge() {
 	for i, r := range c.Rounds {
 		ratios[i] = float64(r[armOurs]) / float64(r[armControl])
 	}
-	slices.Sort(ratios)
-	outside := max(int((float64(n-1)-1.96*math.Sqrt(float64(n)))/2), 0)
-	c.Ratio, c.Low, c.High = percentile(ratios, 0.5), ratios[outside], ratios[n-1-outside]
+	ratio := medianInterval(ratios)
+	c.Ratio = ratio.Estimate
+	c.Low = ratio.Low
+	c.High = ratio.High
 	c.Settled = n >= leastRounds && c.width() <= widthSettled
 	c.Holds = c.Bar == 0 || c.meetsBar()
 	for arm, sum := range c.sums {
@@ -165,8 +178,8 @@ func (c *comparison) String() string {
 	if c.CPU[armOurs] > 0 {
 		cpu = fmt.Sprintf("%.1f / %.1f", 1e6*c.CPU[armOurs], 1e6*c.CPU[armControl])
 	}
-	return fmt.Sprintf("%s\t%.0f / %.0f\t%s\t%d\t%.3f (%.3f to %.3f)\t%.3f\t%s", c.Name, c.Rates[armOurs], c.Rates[armControl],
-		cpu, len(c.Rounds), c.Ratio, c.Low, c.High, c.Overall, verdict)
+	return fmt.Sprintf("%s\t%.0f / %.0f\t%s\t%d\t%v\t%.3f\t%s", c.Name, c.Rates[armOurs], c.Rates[armControl],
+		cpu, len(c.Rounds), c.interval(), c.Overall, verdict)
 }
 
 func holdsText(holds bool) string {

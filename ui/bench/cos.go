@@ -54,8 +54,7 @@ type cosOptions struct {
 	slice  time.Duration
 	seed   uint64
 	shared bool
-	check  bool
-	json   bool
+	output
 }
 
 func newCOS() *cobra.Command {
@@ -104,15 +103,7 @@ func (o cosOptions) run(ctx context.Context, out io.Writer) error {
 	}
 	r := found.report(o)
 	r.Machine = machine
-	if o.json {
-		err = printJSON(out, r)
-	} else {
-		err = r.print(out)
-	}
-	if err == nil && o.check && r.Verdict != verdictHolds {
-		err = fmt.Errorf("bench: commit on share: %s", r.Verdict)
-	}
-	return err
+	return o.publish(out, r, r.print, missedIf(r.Verdict != verdictHolds, "commit on share: %s", r.Verdict))
 }
 
 // measure runs all slices: a turn has one of each arm, in random order.
@@ -136,18 +127,14 @@ func (o cosOptions) measure(ctx context.Context, s *system) (cosSamples, error) 
 	if err != nil {
 		return nil, err
 	}
-	for turn := range o.slices {
-		if err := dropLocks(ctx, s.list[3:]); err != nil {
-			return nil, err
+	rounds := schedule{order: shuffled(len(groups), random), while: upTo(o.slices)}
+	rounds.before = func() error { return dropLocks(ctx, s.list[3:]) }
+	return found, rounds.run(func(round, group int) error {
+		if err := o.turn(ctx, s, p, groups[group], random, found); err != nil {
+			return fmt.Errorf("slice %d of %s: %w", round, groups[group][0].name, err)
 		}
-		random.Shuffle(len(groups), func(i, j int) { groups[i], groups[j] = groups[j], groups[i] })
-		for _, g := range groups {
-			if err := o.turn(ctx, s, p, g, random, found); err != nil {
-				return nil, fmt.Errorf("slice %d of %s: %w", turn, g[0].name, err)
-			}
-		}
-	}
-	return found, nil
+		return nil
+	})
 }
 
 // turn runs a slice of each arm, all in one run of work.
@@ -161,11 +148,9 @@ func (o cosOptions) turn(ctx context.Context, s *system, p *param.Process, arms 
 		return err
 	}
 	t := turns{ways: len(arms), length: o.slice, random: random,
-		to: func(w int) error { return switchSharing(p, arms, w) },
-		look: func() (piece, error) {
-			cpu, err := cpuOf(s.list[:3]) // the MDS and two OSS
-			return piece{count: work.done(), cpu: cpu}, err
-		}}
+		to:   func(w int) error { return switchSharing(p, arms, w) },
+		look: meter(work.done, s.list[:3]), // the MDS and two OSS
+	}
 	sums, err := t.during(ctx, func() error { _, err := work.run(ctx); return err }, work.end)
 	if err != nil {
 		return err

@@ -56,7 +56,7 @@ func (r *dbenchReport) print(w io.Writer) error {
 		fmt.Fprintf(w, "  off %s MB/s, at most %s ms; on %s MB/s, at most %s ms\n",
 			number(p.Off.Throughput), number(p.Off.MaxLatency), number(p.On.Throughput), number(p.On.MaxLatency))
 	}
-	_, err := fmt.Fprintf(w, "  throughput ratio %.3f (%.3f to %.3f)\n", r.Ratio.Estimate, r.Ratio.Low, r.Ratio.High)
+	_, err := fmt.Fprintf(w, "  throughput ratio %v\n", r.Ratio)
 	return err
 }
 
@@ -64,21 +64,18 @@ func (r *dbenchReport) print(w io.Writer) error {
 func (o quotaOptions) dbenches(ctx context.Context, f *quotaField) ([]dbenchPair, error) {
 	pairs := make([]dbenchPair, o.dbench)
 	random := rand.New(rand.NewPCG(o.seed, 1))
-	for i := range pairs {
-		first := random.IntN(2)
-		for k := range 2 {
-			w, into := quotaOff, &pairs[i].Off
-			if k == first {
-				w, into = quotaOn, &pairs[i].On
-			}
-			var err error
-			if *into, err = f.dbench(ctx, w); err != nil {
-				return nil, fmt.Errorf("dbench, quota %s: %w", w, err)
-			}
+	err := schedule{order: shuffled(2, random), while: upTo(len(pairs))}.run(func(round, arm int) (err error) {
+		w, into := quotaOff, &pairs[round].Off
+		if arm == armOurs {
+			w, into = quotaOn, &pairs[round].On
 		}
-	}
-	if len(pairs) == 0 {
-		return pairs, nil
+		if *into, err = f.dbench(ctx, w); err != nil {
+			return fmt.Errorf("dbench, quota %s: %w", w, err)
+		}
+		return nil
+	})
+	if err != nil || len(pairs) == 0 {
+		return nil, err
 	}
 	return pairs, f.even(ctx)
 }

@@ -19,9 +19,9 @@ type deployment struct {
 	replicated bool
 }
 
-// startProcesses starts a deployment of this program. flags are further ones of the servers.
-func startProcesses(ctx context.Context, base string, clients int, flags ...string) (*system, error) {
-	return deployment{clients: clients, flags: flags}.start(ctx, base)
+// starter starts the deployment below an experiment's directory.
+func (d deployment) starter(ctx context.Context, base string) starter {
+	return func() (*system, error) { return d.start(ctx, filepath.Join(base, "processes")) }
 }
 
 // start returns when all clients have mounted. A system that it returns with an error has to be closed too.

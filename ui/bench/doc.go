@@ -1,18 +1,27 @@
 // Package bench measures whole systems through their mounts: the command `strake bench`.
 //
-// Words: a system is something mounted (strake in one process, strake in four, go-fuse's loopback, or a file system that
-// was mounted before); a workload is one measured loop on a folder of it and knows nothing of systems; a round runs every
-// workload once on every system, in turn, so that a machine that slows down slows all of them; a figure is the median
-// over the rounds; a ratio is a figure of the judged column over the same one of the base (the loopback, or the same work
-// on files of one's own), and a bar is the least ratio asked for. An experiment is one subcommand: foundation and locks
-// compare systems, hard compares patterns of several ranks (a word of MPI and of IO500: one of the processes that work
-// together) on one system. cos runs slices of a fixed time of several arms (one system under different settings) in turn, and
-// gives ratios of medians with limits. quota does so with a crew (threads of an ordinary user) and the ways of charging inodes, in rounds, and gives
-// medians of the rounds' ratios. seeds and capabilities run paired rounds of two arms until their ratios are known well enough: see pairing.
-// compare does so with two builds of strake, each in a cluster of its own.
+// An experiment is one subcommand. It has three parts:
 //
-// The workloads are in package load. A tool runs one of them in a folder that its user names. peers runs all of them on entrants (systems
-// with a column in its report), heat by heat.
+//   - arms: what is compared. They are systems, which are mounted (strake in one process or in four, go-fuse's loopback,
+//     a file system of the user's), or settings or sizes of one system.
+//   - a workload: a measured loop in a directory, which knows nothing of systems. Most are in package load. A slice is
+//     one arm's run of it, and a round has slices of every arm, so that a machine that slows down slows all of them.
+//   - a target, "bar" in reports: the least ratio of one arm's rate to another's.
+//
+// Experiments share four steps:
+//
+//  1. withSystems starts and stops the systems, and a deployment is every cluster among them. trial is the short form
+//     for one cluster. peers stops its systems itself, since it reports first and keeps no data after a failure.
+//  2. A schedule takes the rounds, in paired, shuffled or rotating order. On top of it, pairing shares a time limit
+//     among comparisons of two arms, and turns switches arms while one run of a workload goes on.
+//  3. bootstrap.go gives a ratio its 95 % interval.
+//  4. output.publish prints the report, and applies --check.
+//
+// For a new experiment follow permits.go: a trial, a comparison for each target, a lever that selects the arm, a gang as
+// the workload, and pairing to run them.
+//
+// A tool runs one workload in a directory that its user names. A rank, as in MPI and IO500, is one of the processes that
+// work together.
 //
 // Cold is said of a listing: its mount and the client's process are new, and with drop_caches the kernel has forgotten
 // what lies below as well. That goes for both sides, since what strake's servers read is to the loopback its own data.

@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -19,8 +18,7 @@ import (
 type common struct {
 	dir    string // folder on the disk to measure
 	rounds int
-	check  bool // fail when a bar is missed
-	json   bool
+	output
 }
 
 func (o *common) flags(f *pflag.FlagSet) {
@@ -73,72 +71,29 @@ type experiment struct {
 	contest
 	name       string
 	conditions []string // printed above the table
-	// starters start the systems below base, each in a folder of its own. What a starter returns with an error is closed
-	// like the others.
-	starters func(ctx context.Context, base string) ([]starter, error)
+	starters   lineup
 	// prepare runs once on every system before the rounds; nil for nothing.
 	prepare func(ctx context.Context, s *system) error
 	// round runs every workload once on a system. seed is the round's number.
 	round func(ctx context.Context, s *system, seed uint64, found results) error
 }
 
-// starter starts one system.
-type starter func() (*system, error)
-
 // run starts the systems, runs the rounds in turn, stops everything and prints the report. It blocks until done; with
 // --check it returns an error when a bar is missed.
 func (e experiment) run(ctx context.Context, out io.Writer) error {
-	base, err := os.MkdirTemp(e.dir, "strake-bench-")
-	if err != nil {
-		return fmt.Errorf("bench: %w", err)
-	}
-	var list []*system
 	found := results{}
-	err = e.start(ctx, base, &list)
-	if err == nil {
-		err = e.measure(ctx, list, found)
+	machine, err := withSystems(ctx, e.dir, e.starters, func(list []*system) error { return e.measure(ctx, list, found) })
+	if err != nil {
+		return err
 	}
-	done := report{Experiment: e.name, Machine: describe(ctx, base), Conditions: e.conditions, Rounds: e.rounds,
+	done := report{Experiment: e.name, Machine: machine, Conditions: e.conditions, Rounds: e.rounds,
 		Base: e.base, Judged: e.judged, Rows: found.rows(e.contest)}
-	failed, kept := err != nil, false
-	for _, s := range list {
-		err = errors.Join(err, s.close(failed))
-		kept = kept || failed && s.name != given
+	text := func(w io.Writer) error {
+		done.header(w)
+		return done.print(w)
 	}
-	if kept {
-		return fmt.Errorf("%w (data and logs stay in %s)", err, base)
-	}
-	if err != nil && !failed {
-		return err // something may still be mounted below base
-	}
-	if err = errors.Join(err, os.RemoveAll(base)); err != nil {
-		return fmt.Errorf("bench: %w", err)
-	}
-	if e.json {
-		err = printJSON(out, done)
-	} else {
-		done.header(out)
-		err = done.print(out)
-	}
-	if missed := done.missed(); err == nil && e.check && len(missed) > 0 {
-		err = fmt.Errorf("bench: below the bar: %v", missed)
-	}
-	return err
-}
-
-// start starts all systems into the list, which holds on an error what has to be stopped.
-func (e experiment) start(ctx context.Context, base string, list *[]*system) error {
-	starters, err := e.starters(ctx, base)
-	for _, start := range starters {
-		if err != nil {
-			break
-		}
-		var s *system
-		if s, err = start(); s != nil {
-			*list = append(*list, s)
-		}
-	}
-	return err
+	missed := done.missed()
+	return e.publish(out, done, text, missedIf(len(missed) > 0, "below the bar: %v", missed))
 }
 
 // measure runs all rounds; who comes first changes with the round.
@@ -151,18 +106,16 @@ func (e experiment) measure(ctx context.Context, list []*system, found results) 
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
 	}
-	for round := range e.rounds {
-		for i := range list {
-			s := list[(i+round)%len(list)]
-			if err := undisturbed(ctx, list, s); err != nil {
-				return err
-			}
-			if err := e.round(ctx, s, uint64(round), found); err != nil {
-				return fmt.Errorf("%s: %w", s.name, err)
-			}
+	return schedule{order: rotating(len(list)), while: upTo(e.rounds)}.run(func(round, arm int) error {
+		s := list[arm]
+		if err := undisturbed(ctx, list, s); err != nil {
+			return err
 		}
-	}
-	return nil
+		if err := e.round(ctx, s, uint64(round), found); err != nil {
+			return fmt.Errorf("%s: %w", s.name, err)
+		}
+		return nil
+	})
 }
 
 // machine is where and with what an experiment ran.

@@ -118,7 +118,7 @@ func (o foundationOptions) starters(ctx context.Context, base string) ([]starter
 	return []starter{
 		func() (*system, error) { return startLoopback(filepath.Join(base, "loopback"), example) },
 		func() (*system, error) { return startPassthrough(ctx, filepath.Join(base, "passthrough"), example) },
-		func() (*system, error) { return startProcesses(ctx, filepath.Join(base, "processes"), 1) },
+		deployment{clients: 1}.starter(ctx, base),
 		func() (*system, error) { return startAll(ctx, filepath.Join(base, "all")) },
 	}, nil
 }

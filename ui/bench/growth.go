@@ -28,7 +28,8 @@ type growthOptions struct {
 	files, few, folder, walk int
 	slices, list             int
 	slice                    time.Duration
-	own, check, json         bool
+	own                      bool
+	output
 }
 
 func newGrowth() *cobra.Command {
@@ -110,17 +111,11 @@ func (o growthOptions) run(ctx context.Context, out, errs io.Writer) (err error)
 	if end(); err != nil {
 		return err
 	}
-	if o.json {
-		err = printJSON(out, r.found)
-	} else {
-		_, err = io.WriteString(out, r.found.String())
-	}
+	var missed error
 	for _, row := range r.found.Rows {
-		if o.check && !row.Holds {
-			err = errors.Join(err, fmt.Errorf("bench: below the bar: %s", row.Workload))
-		}
+		missed = errors.Join(missed, missedIf(!row.Holds, "below the bar: %s", row.Workload))
 	}
-	return err
+	return o.publish(out, r.found, textOf(r.found), missed)
 }
 
 // with starts and fills a side for as long as work runs.
@@ -230,15 +225,15 @@ func (r *growthRun) measure(ctx context.Context) (err error) {
 
 // compare runs slices of the small side (0) and the large one (1) in turn, and adds the row to the report.
 func (r *growthRun) compare(row growthRow, rounds int, slice func(side, round int) (piece, error)) error {
-	for round := range rounds {
+	err := schedule{order: rotating(2), while: upTo(rounds)}.run(func(round, side int) error {
 		r.now.begin("%s: slice %d of %d", row.Workload, round+1, rounds)
-		for _, side := range [2]int{round % 2, 1 - round%2} {
-			p, err := slice(side, round)
-			if err != nil {
-				return fmt.Errorf("%s: %w", row.Workload, err)
-			}
-			row.Rates[side], row.CPU[side] = append(row.Rates[side], p.rate()), append(row.CPU[side], 1e6*p.cpuPerOp())
-		}
+		p, err := slice(side, round)
+		row.Rates[side] = append(row.Rates[side], p.rate())
+		row.CPU[side] = append(row.CPU[side], 1e6*p.cpuPerOp())
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("%s: %w", row.Workload, err)
 	}
 	row.judge()
 	r.found.Rows = append(r.found.Rows, row)

@@ -73,15 +73,7 @@ func (o growthOptions) runListings(ctx context.Context, out, errs io.Writer) (er
 	}
 	r.Ratio = r.Listings[1].rate() / r.Listings[0].rate()
 	r.Holds = r.Ratio >= r.Bar
-	if o.json {
-		err = printJSON(out, r)
-	} else {
-		_, err = io.WriteString(out, r.String())
-	}
-	if o.check && !r.Holds {
-		err = errors.Join(err, errors.New("bench: below the bar: ls -l"))
-	}
-	return err
+	return o.publish(out, r, textOf(r), missedIf(!r.Holds, "below the bar: ls -l"))
 }
 
 // fill makes the directory. Its client disconnects, so that the restarted MDS waits for nobody.

@@ -45,8 +45,8 @@ func (r growthReport) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%v\n%-7s %6s %19s %17s %15s  %-23s %s\n", r.Machine, "", "slices", "files: few, many", "files/s", "servers' CPU us", "many/few (95 % limits)", "bar")
 	for _, row := range r.Rows {
-		fmt.Fprintf(&b, "%-7s %6d %9d %9d %8.0f %8.0f %7.1f %7.1f  %.3f (%.3f to %.3f)  %.1f %s\n", row.Workload, len(row.Rates[0]), row.Files[0], row.Files[1],
-			median(row.Rates[0]), median(row.Rates[1]), median(row.CPU[0]), median(row.CPU[1]), row.Ratio.Estimate, row.Ratio.Low, row.Ratio.High, row.Bar, holdsText(row.Holds))
+		fmt.Fprintf(&b, "%-7s %6d %9d %9d %8.0f %8.0f %7.1f %7.1f  %v  %.1f %s\n", row.Workload, len(row.Rates[0]), row.Files[0], row.Files[1],
+			median(row.Rates[0]), median(row.Rates[1]), median(row.CPU[0]), median(row.CPU[1]), row.Ratio, row.Bar, holdsText(row.Holds))
 	}
 	maker := "another client"
 	if r.Own {

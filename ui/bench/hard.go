@@ -100,7 +100,7 @@ func (o hardOptions) starters(ctx context.Context, base string) ([]starter, erro
 	if len(o.mounts) > 0 {
 		return []starter{func() (*system, error) { return startGiven(o.mounts) }}, nil
 	}
-	return []starter{func() (*system, error) { return startProcesses(ctx, filepath.Join(base, "processes"), 2) }}, nil
+	return []starter{deployment{clients: 2}.starter(ctx, base)}, nil
 }
 
 // pattern is one run of all ranks.

@@ -181,7 +181,7 @@ func (o locksOptions) starters(ctx context.Context, base string) ([]starter, err
 			return s, err
 		}), nil
 	}
-	return append(list, func() (*system, error) { return startProcesses(ctx, filepath.Join(base, "processes"), 1) }), nil
+	return append(list, deployment{clients: 1}.starter(ctx, base)), nil
 }
 
 // listed is the folder that is listed.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -17,8 +16,8 @@ import (
 	"github.com/strakefs/strake/ui/param"
 )
 
-// pairing runs paired rounds. A round is four slices, of the arms A B B A with a coin to say which is A, so that neither a drift nor going first favours
-// an arm. A spell is some rounds of one workload, with what has to be done before and after them.
+// pairing gives paired rounds to the comparisons that need them most, within a time limit.
+// A spell is some rounds of one workload, with what has to be done before and after them.
 type pairing struct {
 	minutes float64
 	slice   time.Duration
@@ -139,24 +138,9 @@ func neediest(spells []spell) int {
 	return index
 }
 
-// roundOrder is the arms of a round's slices.
-func roundOrder() [4]int {
-	first := rand.IntN(2)
-	return [...]int{first, 1 - first, 1 - first, first}
-}
-
 // round adds one round to c, unless a slice fails.
 func (p *pairing) round(c *comparison, slice func(arm int) (piece, error)) error {
-	var sums [2]piece
-	for _, arm := range roundOrder() {
-		done, err := slice(arm)
-		if err != nil {
-			return err
-		}
-		sums[arm] = sums[arm].plus(done)
-	}
-	c.add(sums)
-	return nil
+	return c.take(upTo(1), slice)
 }
 
 // A spell lasts spellTime, or less at the deadline, but spellRounds at least.
@@ -166,11 +150,12 @@ const (
 )
 
 // rounds adds the rounds of one spell to c.
-func (p *pairing) rounds(c *comparison, slice func(arm int) (piece, error)) (err error) {
-	for n, began := 0, time.Now(); err == nil && (n < spellRounds || time.Since(began) < spellTime && !p.late()); n++ {
-		err = p.round(c, slice)
-	}
-	return err
+func (p *pairing) rounds(c *comparison, slice func(arm int) (piece, error)) error {
+	began := time.Now()
+	return c.take(func(done int) bool {
+		hasTime := time.Since(began) < spellTime && !p.late()
+		return done < spellRounds || hasTime
+	}, slice)
 }
 
 // longer runs four spells in a row, or fewer at the deadline: for work that takes long to prepare.
@@ -276,10 +261,7 @@ func (p *pairing) during(ctx context.Context, c *comparison, to func(arm int) er
 			}
 		})
 	}
-	t := turns{to: to, look: func() (piece, error) {
-		cpu, err := cpuOf(p.servers)
-		return piece{count: done.Load(), cpu: cpu}, err
-	}}
+	t := turns{to: to, look: meter(done.Load, p.servers)}
 	errs[g.workers] = p.rounds(c, func(arm int) (piece, error) {
 		return t.piece(ctx, arm, p.slice*time.Duration(max(g.stretch, 1+g.workers/8)), working.Done())
 	})

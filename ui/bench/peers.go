@@ -196,9 +196,9 @@ func (o *peersOptions) run(cmd *cobra.Command) error {
 	}
 	o.writeBytes = o.readBytes / 4
 	ctx, out := context.WithValue(cmd.Context(), tlsKey{}, true), cmd.OutOrStdout()
-	base, err := os.MkdirTemp(o.dir, "strake-bench-")
+	base, err := makeBase(o.dir)
 	if err != nil {
-		return fmt.Errorf("bench: %w", err)
+		return err
 	}
 	awake, release := keepAwake(wakeup.Device)
 	defer release()
@@ -213,14 +213,7 @@ func (o *peersOptions) run(cmd *cobra.Command) error {
 	r := o.report(found)
 	r.Machine, r.Options = describe(ctx, base), flagValues(cmd)
 	r.Conditions = append(r.Conditions, awake)
-	if o.json {
-		err = printJSON(out, r)
-	} else {
-		err = r.print(out)
-	}
-	if err == nil && o.check && len(r.Missed) > 0 {
-		err = fmt.Errorf("bench: below the bar: %s", strings.Join(r.Missed, ", "))
-	}
+	err = o.publish(out, r, r.print, missedIf(len(r.Missed) > 0, "below the bar: %s", strings.Join(r.Missed, ", ")))
 	return errors.Join(err, dismiss(field, base))
 }
 
@@ -267,12 +260,6 @@ func (o *peersOptions) start(ctx context.Context, base string) ([]entrant, error
 }
 
 func (o *peersOptions) startOwn(ctx context.Context, base string) (field []entrant, err error) {
-	if base, err = filepath.Abs(base); err == nil {
-		base, err = filepath.EvalSymlinks(base) // As the kernel's list of mounts has it.
-	}
-	if err != nil {
-		return nil, fmt.Errorf("bench: %w", err)
-	}
 	clients := 1
 	if len(o.twoMountRows()) > 0 {
 		clients = 2
@@ -308,7 +295,7 @@ func (o *peersOptions) startOwn(ctx context.Context, base string) (field []entra
 	return append(field, entrant{s, loopback, s.remount}), err
 }
 
-// restartAll stops the clients and the servers of startProcesses, and starts them again on the same data.
+// restartAll stops the clients and the servers of a deployment, and starts them again on the same data.
 func (s *system) restartAll(ctx context.Context) error {
 	was, servers := slices.Clone(s.list), len(s.list)-len(s.mnts)
 	for i, p := range slices.Backward(was) {

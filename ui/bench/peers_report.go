@@ -57,10 +57,6 @@ type peerVerdict struct {
 	Holds    *bool    `json:"holds,omitempty"` // nil without a bar
 }
 
-func peerFigureOf(system string, rounds []float64) peerFigure {
-	return peerFigure{figure: figure{System: system, Median: median(rounds), Spread: spread(rounds), Rounds: rounds}}
-}
-
 func (s peerSamples) figure(row, unit, column string) peerFigure {
 	var rounds, seconds, cpu []float64
 	var count, server, client, requests float64
@@ -70,7 +66,7 @@ func (s peerSamples) figure(row, unit, column string) peerFigure {
 		seconds, cpu = append(seconds, v.Elapsed.Seconds()), append(cpu, v.machineCPU.Seconds())
 		count, server, client = count+countIn(unit, v.Rate), server+v.serverCPU.Seconds(), client+v.clientCPU.Seconds()
 	}
-	f := peerFigureOf(column, rounds)
+	f := peerFigure{figure: figureOf(column, rounds)}
 	f.Seconds, f.MachineCPU, f.MachineCPURounds = median(seconds), median(cpu), cpu
 	if count > 0 {
 		f.ServerCPU, f.ClientCPU, f.Requests = server/count, client/count, requests/count

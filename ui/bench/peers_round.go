@@ -72,33 +72,33 @@ func (o *peersOptions) measure(ctx context.Context, field []entrant, found peerS
 	var text atomic.Value
 	text.Store("")
 	defer line.Show(func() string { return text.Load().(string) })()
-	for round := range o.rounds {
-		for number, h := range heats() {
-			for i := range field {
-				e := field[(i+round)%len(field)]
-				if !o.takesPart(e, h) {
-					continue
-				}
-				name := fmt.Sprintf("/heat%d.%d", round, number) // A second mount may still have an earlier name cached.
-				l := lane{o: o, entrant: e, dir: e.mnts[0] + name, secondDir: e.mnts[len(e.mnts)-1] + name, found: found}
-				l.show = func(row string) { text.Store(fmt.Sprintf("round %d of %d, %s: %s", round+1, o.rounds, e.column, row)) }
-				l.requests = func() (int64, error) { return e.flushedRequests(ctx) }
-				select {
-				case <-time.After(o.pause):
-				case <-ctx.Done():
-					return fmt.Errorf("bench: %w", context.Cause(ctx))
-				}
-				unix.Sync() // Nobody pays for the writes of the one before.
-				l.do(func() error { return l.setNear(ctx, o.near) })
-				l.do(func() error { return os.Mkdir(l.dir, 0o755) })
-				h.run(&l, ctx)
-				if l.do(func() error { return os.RemoveAll(l.dir) }); l.err != nil {
-					return fmt.Errorf("bench: %s: %w", e.column, l.err)
-				}
-			}
+	// For the schedule each heat is a round, and the heats of one of the report's rounds have the same order.
+	all := heats()
+	order := func(n int) []int { return rotating(len(field))(n / len(all)) }
+	return schedule{order: order, while: upTo(o.rounds * len(all))}.run(func(n, arm int) error {
+		round, number := n/len(all), n%len(all)
+		e, h := field[arm], all[number]
+		if !o.takesPart(e, h) {
+			return nil
 		}
-	}
-	return nil
+		name := fmt.Sprintf("/heat%d.%d", round, number) // A second mount may still have an earlier name cached.
+		l := lane{o: o, entrant: e, dir: e.mnts[0] + name, secondDir: e.mnts[len(e.mnts)-1] + name, found: found}
+		l.show = func(row string) { text.Store(fmt.Sprintf("round %d of %d, %s: %s", round+1, o.rounds, e.column, row)) }
+		l.requests = func() (int64, error) { return e.flushedRequests(ctx) }
+		select {
+		case <-time.After(o.pause):
+		case <-ctx.Done():
+			return fmt.Errorf("bench: %w", context.Cause(ctx))
+		}
+		unix.Sync() // Nobody pays for the writes of the one before.
+		l.do(func() error { return l.setNear(ctx, o.near) })
+		l.do(func() error { return os.Mkdir(l.dir, 0o755) })
+		h.run(&l, ctx)
+		if l.do(func() error { return os.RemoveAll(l.dir) }); l.err != nil {
+			return fmt.Errorf("bench: %s: %w", e.column, l.err)
+		}
+		return nil
+	})
 }
 
 // lane is one entrant in one heat. After an error its steps do nothing.

@@ -51,8 +51,7 @@ type quotaOptions struct {
 	slice   time.Duration
 	dbench  int
 	seed    uint64
-	check   bool
-	json    bool
+	output
 }
 
 func newQuota() *cobra.Command {
@@ -145,15 +144,8 @@ func (o quotaOptions) run(ctx context.Context, out io.Writer) error {
 	}
 	r := found.report(o)
 	r.Machine, r.Accountant, r.Dbench = machine, accountants(), dbenchReportOf(pairs, o.seed)
-	if o.json {
-		err = printJSON(out, r)
-	} else {
-		err = r.print(out)
-	}
-	if err == nil && o.check && r.Worst < quotaBar {
-		err = fmt.Errorf("bench: quota: the worst ratio is %.3f, the bar %.2f", r.Worst, quotaBar)
-	}
-	return err
+	missed := missedIf(r.Worst < quotaBar, "quota: the worst ratio is %.3f, the bar %.2f", r.Worst, quotaBar)
+	return o.publish(out, r, r.print, missed)
 }
 
 // rounds measures every point in every way, again and again, until all are known well enough or the time is over.
@@ -168,13 +160,18 @@ func (o quotaOptions) rounds(ctx context.Context, f *quotaField, found quotaSamp
 		return err
 	}
 	began := time.Now()
-	for round := 0; round == 0 || time.Since(began).Minutes() < o.minutes && !found.settled(round, o.seed); round++ {
-		f.random.Shuffle(len(threads), func(i, j int) { threads[i], threads[j] = threads[j], threads[i] })
-		for _, n := range threads {
-			if err := f.round(ctx, n, o.slice, found); err != nil {
-				return fmt.Errorf("round %d, %d threads: %w", round, n, err)
-			}
+	needsMore := func(done int) bool {
+		hasTime := time.Since(began).Minutes() < o.minutes
+		return done == 0 || (hasTime && !found.settled(done, o.seed))
+	}
+	err := schedule{order: shuffled(len(threads), f.random), while: needsMore}.run(func(round, point int) error {
+		if err := f.round(ctx, threads[point], o.slice, found); err != nil {
+			return fmt.Errorf("round %d, %d threads: %w", round, threads[point], err)
 		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	return f.even(ctx)
 }
@@ -295,11 +292,9 @@ func (f *quotaField) measure(ctx context.Context, c *crew, length time.Duration,
 	}
 	err = f.servers()[0].ask(ctx, func(mds *param.Process) error {
 		t := turns{ways: len(quotaWays), length: length, random: f.random,
-			to: func(w int) error { return setParam(mds, "mdt.*.quota_accounting", string(quotaWays[w])) },
-			look: func() (piece, error) {
-				cpu, err := cpuOf(f.servers()[:1])
-				return piece{count: c.done(), cpu: cpu}, err
-			}}
+			to:   func(w int) error { return setParam(mds, "mdt.*.quota_accounting", string(quotaWays[w])) },
+			look: meter(c.done, f.servers()[:1]),
+		}
 		var err error
 		sums, err = t.during(ctx, func() error { _, err := work(ctx, forever); return err }, c.end)
 		c.over.Store(false)              // The work may have ended before it was told to.

@@ -55,6 +55,10 @@ type figure struct {
 	Ratio  *float64  `json:"ratio,omitempty"` // to the base; nil for the base itself and where a figure is missing
 }
 
+func figureOf(system string, rounds []float64) figure {
+	return figure{System: system, Median: median(rounds), Spread: spread(rounds), Rounds: rounds}
+}
+
 // row is one workload on all systems.
 type row struct {
 	Workload Workload `json:"workload"`
@@ -77,7 +81,7 @@ func (r results) rows(c contest) []row {
 		holds := false
 		for _, s := range c.columns {
 			values := mapSamples(r[s][b.workload], func(v float64) float64 { return v / scale })
-			f := figure{System: s, Median: median(values), Spread: spread(values), Rounds: values}
+			f := figureOf(s, values)
 			if s != c.base && over > 0 && len(values) > 0 {
 				f.Ratio = new(f.Median / over)
 				holds = holds || s == c.judged && *f.Ratio >= b.least
@@ -111,6 +115,41 @@ func (r report) missed() (list []Workload) {
 		}
 	}
 	return list
+}
+
+// output are the flags that say what becomes of a report.
+type output struct {
+	json  bool
+	check bool // fail when a target is missed
+}
+
+// publish prints a report, as JSON or by text. With --check it then returns missed, which is nil if all targets are met.
+func (o output) publish(w io.Writer, report any, text func(io.Writer) error, missed error) (err error) {
+	if o.json {
+		err = printJSON(w, report)
+	} else {
+		err = text(w)
+	}
+	if err == nil && o.check {
+		return missed
+	}
+	return err
+}
+
+// textOf is the text of publish for a report that has a String method.
+func textOf(report fmt.Stringer) func(io.Writer) error {
+	return func(w io.Writer) error {
+		_, err := io.WriteString(w, report.String())
+		return err
+	}
+}
+
+// missedIf returns the error for a missed target, or nil.
+func missedIf(isMissed bool, format string, args ...any) error {
+	if !isMissed {
+		return nil
+	}
+	return fmt.Errorf("bench: "+format, args...)
 }
 
 // printJSON prints a report as --json has it.

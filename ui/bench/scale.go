@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -56,11 +55,8 @@ Prints operations per second, latency percentiles and the servers' CPU time; the
 			if end(); err != nil {
 				return err
 			}
-			if r.found.Machine = machine; o.json {
-				return printJSON(cmd.OutOrStdout(), r.found)
-			}
-			_, err = io.WriteString(cmd.OutOrStdout(), r.found.String())
-			return err
+			r.found.Machine = machine
+			return output{json: o.json}.publish(cmd.OutOrStdout(), r.found, textOf(r.found), nil)
 		},
 	}
 	f := cmd.Flags()

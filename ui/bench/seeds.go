@@ -45,10 +45,11 @@ const (
 // seedRun is `strake bench seeds` at work.
 type seedRun struct {
 	pairing
-	files             int
-	writeSlice        time.Duration
-	only              string
-	full, json, check bool
+	files      int
+	writeSlice time.Duration
+	only       string
+	full       bool
+	output
 
 	// Of the experiment that runs:
 	s     *system
@@ -145,15 +146,8 @@ func (r *seedRun) run(ctx context.Context, dir string, out io.Writer) error {
 			fmt.Fprintln(out, r.found)
 		}
 	}
-	if all.Seconds = time.Since(began).Seconds(); r.json {
-		err = printJSON(out, all)
-	} else {
-		_, err = fmt.Fprint(out, all)
-	}
-	if err == nil && r.check && !all.Holds {
-		err = errors.New("bench: seeds: not all experiments hold")
-	}
-	return err
+	all.Seconds = time.Since(began).Seconds()
+	return r.publish(out, all, textOf(all), missedIf(!all.Holds, "seeds: not all experiments hold"))
 }
 
 // one runs an experiment on a file system of its own, and leaves its report in r.found.

@@ -126,7 +126,7 @@ func (r seedsReport) String() string {
 		if e.VerdictOf != e.RatioOf {
 			verdict += " (" + e.VerdictOf + ")"
 		}
-		text += fmt.Sprintf("%s\t%s\t%.3f (%.3f to %.3f)\t%s\t%s\n", e.Ticket, e.RatioOf, e.Ratio, e.Low, e.High, holdsText(e.Holds), verdict)
+		text += fmt.Sprintf("%s\t%s\t%v\t%s\t%s\n", e.Ticket, e.RatioOf, e.interval(), holdsText(e.Holds), verdict)
 	}
 	return inColumns(text)
 }

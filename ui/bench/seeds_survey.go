@@ -61,7 +61,7 @@ func (r *seedRun) globalLock(ctx context.Context) error {
 func (r *seedRun) lockSleeps(ctx context.Context) error {
 	var sleeps, operations [2]int64
 	l, files := r.quotaLever(quotaControl), int64(r.counted()/surveyThreads+1)
-	count := func(arm int) error {
+	count := func(_, arm int) error {
 		if err := l.set(ctx, arm); err != nil {
 			return err
 		}
@@ -78,12 +78,9 @@ func (r *seedRun) lockSleeps(ctx context.Context) error {
 		operations[arm] += create.count + unlink.count
 		return err
 	}
-	for range sleepRounds {
-		for _, arm := range roundOrder() {
-			if err := count(arm); err != nil {
-				return err
-			}
-		}
+	rounds := schedule{order: paired, while: upTo(sleepRounds)}
+	if err := rounds.run(count); err != nil {
+		return err
 	}
 	ours := float64(sleeps[armOurs]) / float64(operations[armOurs])
 	control := float64(sleeps[armControl]) / float64(operations[armControl])

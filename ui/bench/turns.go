@@ -31,6 +31,14 @@ type turns struct {
 	look   func() (piece, error)
 }
 
+// meter is a turns.look that reads a workload's count of operations, and the CPU time of some processes.
+func meter(done func() int64, charged []*process) func() (piece, error) {
+	return func() (piece, error) {
+		cpu, err := cpuOf(charged)
+		return piece{count: done(), cpu: cpu}, err
+	}
+}
+
 // errNoTurns is work that has ended before every way had its turn.
 var errNoTurns = errors.New("bench: the work ended too early to compare")
 
@@ -53,19 +61,17 @@ func (t turns) during(ctx context.Context, work func() error, end func()) ([]pie
 func (t turns) run(ctx context.Context, ended <-chan struct{}) ([]piece, error) {
 	sums := make([]piece, t.ways)
 	length := min(pieceTime, t.length)
-	for n := (t.length + length - 1) / length; n > 0 || t.whole(sums) != nil; n-- {
-		for _, w := range t.random.Perm(t.ways) {
-			p, err := t.piece(ctx, w, length, ended)
-			if errors.Is(err, errNoTurns) {
-				return sums, t.whole(sums)
-			}
-			if err != nil {
-				return nil, err
-			}
-			sums[w] = sums[w].plus(p)
-		}
+	least := int((t.length + length - 1) / length)
+	needsMore := func(done int) bool { return done < least || t.whole(sums) != nil }
+	err := schedule{order: shuffled(t.ways, t.random), while: needsMore}.run(func(_, way int) error {
+		p, err := t.piece(ctx, way, length, ended)
+		sums[way] = sums[way].plus(p)
+		return err
+	})
+	if err != nil && !errors.Is(err, errNoTurns) {
+		return nil, err
 	}
-	return sums, nil
+	return sums, t.whole(sums)
 }
 
 // whole refuses sums in which nothing was done in some way.
