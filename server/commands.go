@@ -22,7 +22,7 @@ var errLeaderChanged = status.Errorf(status.Again, "the leader has changed meanw
 // handleCommands gives each command and verb its handler.
 func (n *Node) handleCommands() {
 	d := n.o.Commands
-	command.Authority.OfferAtLeader(d, n, atMDS(n, (*mds).obey))
+	command.Authority.OfferAtLeader(d, n, atMDS(n, (*mds).serveAuthority))
 	command.Permanent.OfferAtLeader(d, n, atMDS(n, (*mds).setPermanent))
 	command.Pool.OfferAtLeader(d, n, atMDS(n, (*mds).changePool))
 	command.Snapshots.OfferAtLeader(d, n, atMDS(n, (*mds).serveSnapshots))

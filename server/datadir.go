@@ -52,8 +52,8 @@ func (n *Node) savePaths() (paths []string) {
 	return paths
 }
 
-// checkFolders refuses a data folder that cannot be ours before anything is made or opened.
-func (n *Node) checkFolders(ctx context.Context) error {
+// checkDataDirs refuses a data directory that cannot be ours before anything is made or opened.
+func (n *Node) checkDataDirs(ctx context.Context) error {
 	if base := n.o.Config.Base; base != "" {
 		if err := checkBase(base); err != nil {
 			return err
@@ -61,7 +61,7 @@ func (n *Node) checkFolders(ctx context.Context) error {
 	}
 	n.replicaUnavailable = n.checkReplicaDisk()
 	if n.o.Config.MDTs() > 0 && n.replicaUnavailable == nil {
-		if err := n.devices.checkMDTFolder(n.o.Config.Targets[0].Dir); err != nil {
+		if err := n.devices.checkMDTDir(n.o.Config.Targets[0].Dir); err != nil {
 			return err
 		}
 	}
@@ -91,7 +91,7 @@ func (d *devices) noteUpgrades(err error) error {
 	return fmt.Errorf("%w (upgraded by now, and refused by older programs: %v)", err, d.upgraded)
 }
 
-func (d *devices) checkMDTFolder(dir string) error {
+func (d *devices) checkMDTDir(dir string) error {
 	_, err := os.Stat(filepath.Join(dir, replica.DirName))
 	if err == nil && !d.config.HostMGS {
 		return fmt.Errorf("%s is a replica: add --replica", dir)
@@ -109,7 +109,7 @@ func (d *devices) checkOptions(dir string, kind store.TargetKind) boltdev.Option
 	return boltdev.Options{Dir: dir, Upgrade: true, Label: store.Label{FSName: d.config.FSName, Kind: kind}}
 }
 
-// checkBase refuses a base folder that holds something else than targets.
+// checkBase refuses a base directory that holds something else than targets.
 func checkBase(dir string) error {
 	names, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {

@@ -232,7 +232,7 @@ func (n *Node) Obey(ctx context.Context, q *auth.Order) (out auth.Outcome, err e
 	return command.Authority.Verb.Call(ctx, n, *cmp.Or(q, new(auth.Order)))
 }
 
-func (m *mds) obey(ctx context.Context, q auth.Order) (out auth.Outcome, err error) {
+func (m *mds) serveAuthority(ctx context.Context, q auth.Order) (out auth.Outcome, err error) {
 	n, a := m.n, m.authority
 	switch q.Verb {
 	case auth.VerbToken:
@@ -253,7 +253,7 @@ func (m *mds) obey(ctx context.Context, q auth.Order) (out auth.Outcome, err err
 		defer cancel()
 		out.Nodes, out.Untold = []auth.Node{node}, m.mgs.Announce(limited)
 	case auth.VerbKeys, auth.VerbRotate, auth.VerbRetire:
-		return m.obeyAboutKeys(ctx, &q)
+		return m.serveKeys(ctx, &q)
 	case auth.VerbRelease:
 		err = m.mgs.Release(ctx, q.Name)
 	case auth.VerbTool:

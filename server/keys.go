@@ -21,8 +21,8 @@ import (
 // formatRotation is the first on-disk format whose authority can have generations.
 const formatRotation = 5
 
-// obeyAboutKeys takes one order at a time, so that what is announced is on disk.
-func (m *mds) obeyAboutKeys(ctx context.Context, q *auth.Order) (out auth.Outcome, err error) {
+// serveKeys takes one command at a time, so that what is announced is on disk.
+func (m *mds) serveKeys(ctx context.Context, q *auth.Order) (out auth.Outcome, err error) {
 	if m.n.trust.guard == nil {
 		return out, status.Errorf(status.Invalid, "with --insecure no keys protect the file system: turn TLS on first")
 	}

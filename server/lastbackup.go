@@ -41,7 +41,8 @@ func (b *backups) status() (s BackupStatus) {
 		s = BackupStatus{Newest: last.Made, File: last.File, Elsewhere: last.Elsewhere}
 	}
 	if at := b.plan.newest.Load(); at > max(s.Newest.Unix(), 0) {
-		s.Newest, s.File = time.Unix(at, 0), ""
+		s.Newest = time.Unix(at, 0)
+		s.File = ""
 	}
 	if at := b.plan.elsewhere.Load(); at > max(s.Elsewhere.Unix(), 0) {
 		s.Elsewhere = time.Unix(at, 0)

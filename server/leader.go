@@ -113,7 +113,7 @@ func (s *leaderService) Stop() {
 	unregisterMDS(n.o.Stats, n.mdtName())
 }
 
-// unregisterMDS removes the parameters and figures that only a leader has. The device removes its own.
+// unregisterMDS removes the parameters and metrics that only a leader has. The device removes its own.
 func unregisterMDS(r *stats.Registry, target string) {
 	if r == nil {
 		return
@@ -184,7 +184,7 @@ func (m *mds) mayLeaseExclusively() bool {
 	return t == nil || t.AllKnowExclusiveLeases()
 }
 
-// superseded hears that an OST has served a newer MDT, which may be this group before it was put back.
+// superseded hears that an OST has served a newer MDT, which may be this group before it was rolled back.
 func (m *mds) superseded(ost string) {
 	if t := m.servingTerm.Load(); t != nil {
 		m.lifetime.spawn(func() {

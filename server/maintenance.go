@@ -23,7 +23,7 @@ import (
 // windowDocument has the JSON of the open maintenance.Window.
 const windowDocument = "maintenance"
 
-// Maintain carries out an order of strake maintenance, wherever the leader is. A no is a verdict with obstacles, and no error.
+// Maintain executes a command of strake maintenance, wherever the leader is. A no is a result with obstacles, and no error.
 func (n *Node) Maintain(ctx context.Context, q maintenance.Order) (v maintenance.Verdict, err error) {
 	if v, err = verbMaintenance.Call(ctx, n, q); err != nil {
 		return v, err
@@ -211,7 +211,9 @@ func (k *maintainer) execute(ctx context.Context, q maintenance.Order) (v mainte
 	v.Host, err = c.Resolve(q.Host)
 	leaves := q.Verb == maintenance.Leave || q.Verb == maintenance.Returned
 	if (leaves || err != nil) && c.Window != nil && c.Window.Covers(v.Host) {
-		v.Host, err = c.Window.Host, nil // Its servers may have changed since, and a replica that is down does not tell its host's name.
+		// Its servers may have changed since, and a replica that is down does not tell its host's name.
+		v.Host = c.Window.Host
+		err = nil
 	}
 	if err != nil {
 		return v, err
@@ -230,7 +232,8 @@ func (k *maintainer) execute(ctx context.Context, q maintenance.Order) (v mainte
 		err = k.leave(ctx, v.Host, q.By)
 	}
 	v.Obstacles = append([]string{}, v.Obstacles...)
-	v.Window, v.Successor = k.window.Load(), c.Successor(v.Host)
+	v.Window = k.window.Load()
+	v.Successor = c.Successor(v.Host)
 	return v, err
 }
 
@@ -295,7 +298,8 @@ func (k *maintainer) enter(ctx context.Context, c *maintenance.Cluster, h mainte
 		if old.By != q.By && !q.Force {
 			return []string{old.String() + ", or take it over with --force"}, nil
 		}
-		w.Expected, w.Since = old.Expected, old.Since
+		w.Expected = old.Expected
+		w.Since = old.Since
 	}
 	// New files avoid the host before the count, so that none gets its only copy there afterwards.
 	for _, o := range k.m.objects.OSTs() {

@@ -43,12 +43,19 @@ func (t ownProcess) Dial(ctx context.Context, _ string) (net.Conn, error) {
 // newLink completes the options, and makes a link that is not connected yet.
 func (n *Node) newLink(i rpc.ImportOptions, o mgc.Options) (k *mgsLink, err error) {
 	k = &mgsLink{n: n, news: make(chan struct{}, 1)}
-	i.FSName, i.Target, i.UUID, i.Peer, i.Kind = n.o.Config.FSName, mgs.Name, newUUID(), n.server, rpc.KindOST
+	i.FSName = n.o.Config.FSName
+	i.Target = mgs.Name
+	i.UUID = newUUID()
+	i.Peer = n.server
+	i.Kind = rpc.KindOST
 	i.OnConnect = func(*wirepb.ConnectReply) { k.reportSoon() } // A new connection has no targets until they register again.
 	if k.imp, err = rpc.NewImport(i); err != nil {
 		return nil, err
 	}
-	o.Import, o.FSName, o.Log, o.Stats = k.imp, i.FSName, n.log, n.o.Stats
+	o.Import = k.imp
+	o.FSName = i.FSName
+	o.Log = n.log
+	o.Stats = n.o.Stats
 	k.mgc = mgc.New(o)
 	return k, nil
 }
@@ -132,7 +139,8 @@ func (k *mgsLink) registerWithin(ctx context.Context, kind uint32, dev *boltdev.
 		return l, err
 	}
 	want := l
-	want.Index, want.FSUUID = int32(r.Index), hex.EncodeToString(r.FsUuid)
+	want.Index = int32(r.Index)
+	want.FSUUID = hex.EncodeToString(r.FsUuid)
 	if len(r.FsKey) > 0 {
 		want.FSKey = r.FsKey
 	}
@@ -167,9 +175,9 @@ func (k *mgsLink) reportSoon() {
 }
 
 // reportLoop tells the MGS how the targets are, and registers them again when the MGS has started anew.
-func (k *mgsLink) reportLoop(life context.Context, r reporter) {
+func (k *mgsLink) reportLoop(running context.Context, r reporter) {
 	for {
-		ctx, cancel := context.WithTimeout(life, 3*reportEvery)
+		ctx, cancel := context.WithTimeout(running, 3*reportEvery)
 		err := k.mgc.Report(ctx, r.reports())
 		if err == nil {
 			r.delivered()
@@ -183,13 +191,13 @@ func (k *mgsLink) reportLoop(life context.Context, r reporter) {
 			_ = k.mgc.Report(ctx, offline) // An older MGS refuses those that are not registered.
 		}
 		cancel()
-		if err != nil && life.Err() == nil {
+		if err != nil && running.Err() == nil {
 			k.n.log.Debug("report to the MGS", "err", err)
 		}
 		select {
 		case <-cadence.Next(reportEvery):
 		case <-k.news:
-		case <-life.Done():
+		case <-running.Done():
 			return
 		}
 	}

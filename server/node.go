@@ -173,7 +173,7 @@ func (n *Node) start(ctx context.Context) error {
 	if n.o.Config.MDTs()+n.o.Config.OSTs() == 0 {
 		return n.join(ctx)
 	}
-	if err := n.checkFolders(ctx); err != nil {
+	if err := n.checkDataDirs(ctx); err != nil {
 		return err
 	}
 	warnings, err := n.checkDisks()

@@ -230,7 +230,7 @@ func (set *ostSet) close(ctx context.Context) (abandoned bool, err error) {
 	var all []*oss
 	serving := set.online()
 	for _, d := range set.dirs {
-		d.turn.Lock() // A start under way ends with the node's life.
+		d.turn.Lock() // A start under way ends with the node's lifetime.
 		if o := d.get().last; o != nil {
 			all = append(all, o)
 			if o.lifetime.end() {

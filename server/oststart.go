@@ -43,7 +43,7 @@ func (set *ostSet) leaveOut(o *oss, err error) error {
 		return nil
 	}
 	was, known := set.disks.memory().Find(o.dir)
-	if !failsAlone(err, known) && !failsAlone(err, isFormatted(o.dir)) { // The second needs a disk that answers.
+	if !failsAlone(err, known) && !failsAlone(err, isFormatted(o.dir)) { // The second needs a disk that responds.
 		return err
 	}
 	if o.home.get().name == "" {
@@ -68,7 +68,8 @@ func (set *ostSet) checkAll(mdtReadable bool) error {
 				return err
 			}
 		case first.FSUUID == "":
-			first, firstDir = o.found, o.dir
+			first = o.found
+			firstDir = o.dir
 		case o.found.FSUUID != "" && o.found.FSUUID != first.FSUUID:
 			return status.Errorf(status.Refused, "data folder %s belongs to another file system than %s: take one of them out of --data",
 				o.dir, firstDir)

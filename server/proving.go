@@ -105,7 +105,7 @@ func (m *mds) confirmed() confirmedMDT {
 // knowsBetter reports whether a client has seen commits that the MDT lacks, and that no restore has given up since.
 // Instances and restores are named by their times.
 func (t confirmedMDT) knowsBetter(r *wirepb.ConnectRequest) bool {
-	if r.Instance == t.instance { // A virtual machine may have been put back with its memory.
+	if r.Instance == t.instance { // A virtual machine may have been rolled back with its memory.
 		return !r.Bulk && max(r.LastCommitted, r.LastTransno) > uint64(t.m.dev.Last())
 	}
 	return r.Instance > t.restore && t.m.inherited != 0 && r.LastCommitted > uint64(t.m.inherited)

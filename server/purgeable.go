@@ -92,7 +92,8 @@ func (s *trashSurvey) run(ctx context.Context) {
 		case !isCurrent && began.After(pausedUntil):
 			s.last.Store(s.survey(ctx))
 			s.gone.Store(0) // The next tick adds what has left during the survey.
-			surveyed, surveyedAt = now, began
+			surveyed = now
+			surveyedAt = began
 			pausedUntil = time.Now().Add(surveyPause * time.Since(began))
 		}
 	}

@@ -36,7 +36,8 @@ func (d *drain) leftovers(ctx context.Context, scan userScan) (list []leftover, 
 	}
 	isLost := func(ost layout.OSTIndex) bool {
 		o := d.objects.OST(ost)
-		return ost == d.index || o == nil || o.Deactivated() && !o.Status().Up
+		isGone := o == nil || (o.Deactivated() && !o.Status().Up)
+		return ost == d.index || isGone
 	}
 	for _, u := range users {
 		if !u.Trashed && !u.Kept {

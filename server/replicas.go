@@ -90,7 +90,7 @@ func (n *Node) now() time.Time {
 	return n.group().Now()
 }
 
-// admitReplica lets only home speak as a replica: the log has every secret of the file system.
+// admitReplica lets only an MDS speak as a replica: the log has every secret of the file system.
 func (n *Node) admitReplica(conn *rpc.Conn, r *wirepb.ConnectRequest) error {
 	if id := conn.Identity(); id.Proof == rpc.Certified && id.ID != auth.HomeID {
 		return conn.Deny("node %s has not joined as a replica", id.Node)
@@ -103,7 +103,9 @@ func (n *Node) admitReplica(conn *rpc.Conn, r *wirepb.ConnectRequest) error {
 
 // startReplica joins the group at the first start, and sets the replica to work.
 func (n *Node) startReplica(ctx context.Context) (err error) {
-	c, t, g := &n.o.Config, &n.trust, n.group()
+	c := &n.o.Config
+	t := &n.trust
+	g := n.group()
 	if !g.Replicated() {
 		if err := g.CheckJoin(); err != nil {
 			return err
@@ -111,7 +113,8 @@ func (n *Node) startReplica(ctx context.Context) (err error) {
 		name := g.Name()
 		if t.guard != nil {
 			o := n.joinOptions()
-			o.Roles, o.Log = rpc.RoleMDS, slog.New(slog.DiscardHandler) // The group decides on the name, and logs it.
+			o.Roles = rpc.RoleMDS
+			o.Log = slog.New(slog.DiscardHandler) // The group decides on the name, and logs it.
 			if err := auth.JoinAsReplica(ctx, t.guard, o); err != nil {
 				return err
 			}

@@ -122,7 +122,8 @@ func (m *mds) announceDamage() {
 			if file := (fid.FID{Seq: fid.Seq(f.damage.Seq), OID: f.damage.Oid}); !file.IsZero() {
 				title = "has a damaged file, " + m.n.nameOf(file)
 				if m.hasOtherCopy(file, f.target) {
-					title, trouble = "has a damaged copy of "+m.n.nameOf(file), 1
+					title = "has a damaged copy of " + m.n.nameOf(file)
+					trouble = 1
 				}
 			}
 			m.n.o.Stats.Note(stats.Event{

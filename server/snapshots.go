@@ -8,7 +8,7 @@ import (
 	"github.com/strakefs/strake/server/internal/snapshot"
 )
 
-// Snapshots carries out an order about snapshots, and returns their status afterwards. It works on any replica, and has the
+// Snapshots executes a command about snapshots, and returns their status afterwards. It works on any replica, and has the
 // errors of AskLeader.
 func (n *Node) Snapshots(ctx context.Context, o snapshots.Order) (st snapshots.Status, err error) {
 	return command.Snapshots.Verb.Call(ctx, n, o)

@@ -55,10 +55,13 @@ func (n *Node) RestoreTrash(ctx context.Context, q virtual.TrashRequest) (r virt
 	if err != nil {
 		return r, err
 	}
-	q.Verb, q.TrashSelection = virtual.TrashRestore, plan.Selection
+	q.Verb = virtual.TrashRestore
+	q.TrashSelection = plan.Selection
 	r, err = verbTrash.Call(ctx, n, q)
-	r.Earlier, r.Incomplete = plan.Earlier, r.Incomplete || plan.Incomplete
-	r.Temporary, r.Left = plan.Temporary, plan.Left
+	r.Earlier = plan.Earlier
+	r.Incomplete = r.Incomplete || plan.Incomplete
+	r.Temporary = plan.Temporary
+	r.Left = plan.Left
 	return r, err
 }
 
@@ -69,6 +72,7 @@ func (n *Node) EmptyTrash(ctx context.Context, q virtual.TrashRequest) (r virtua
 	if err != nil {
 		return r, err
 	}
-	q.Verb, q.UntilNs = virtual.TrashEmpty, cmp.Or(q.UntilNs, now.Selection.UntilNs)
+	q.Verb = virtual.TrashEmpty
+	q.UntilNs = cmp.Or(q.UntilNs, now.Selection.UntilNs)
 	return verbTrash.Call(ctx, n, q)
 }

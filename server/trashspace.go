@@ -91,7 +91,8 @@ func (t *trashSpace) forOST(ctx context.Context, o *osp.OSP, need uint64) error 
 		case need > s.TotalBytes, isHopeless():
 			return errNoTrash // One fallocate that cannot succeed must not cost everybody's trash.
 		case totals != t.vainAt || t.vainUntil == nil:
-			t.vainAt, t.vainUntil = totals, map[layout.OSTIndex]time.Time{}
+			t.vainAt = totals
+			t.vainUntil = map[layout.OSTIndex]time.Time{}
 		case time.Now().Before(t.vainUntil[o.Index()]):
 			return errNoTrash
 		}
@@ -102,7 +103,7 @@ func (t *trashSpace) forOST(ctx context.Context, o *osp.OSP, need uint64) error 
 	}
 }
 
-// measure returns the space of an OST once all that was purged is destroyed, and which OSTs that answer are on its disk.
+// measure returns the space of an OST once all that was purged is destroyed, and which OSTs that reply are on its disk.
 func (t *trashSpace) measure(ctx context.Context, o *osp.OSP) (s osp.Space, shares func(layout.OSTIndex) bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reclaimTime)
 	defer cancel()
@@ -116,7 +117,8 @@ func (t *trashSpace) measure(ctx context.Context, o *osp.OSP) (s osp.Space, shar
 	disks := disksOf(c)
 	s, err = o.AskSpace(ctx)
 	return s, func(i layout.OSTIndex) bool {
-		return t.isUp(i) && (i == o.Index() || disks[i] != 0 && disks[i] == disks[o.Index()])
+		sharesDisk := disks[i] != 0 && disks[i] == disks[o.Index()]
+		return t.isUp(i) && (i == o.Index() || sharesDisk)
 	}, err
 }
 

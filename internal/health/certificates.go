@@ -19,7 +19,7 @@ type Expiry struct {
 	EndsMs      int64 `json:"endsMs"`
 }
 
-// Overdue returns the Expiry of a certificate that has less than a third of its life left, and else nothing. A node renews its own
+// Overdue returns the Expiry of a certificate that has less than a third of its lifetime left, and else nothing. A node renews its own
 // when two thirds are left.
 func Overdue(issued, ends time.Time, ofDashboard bool, now time.Time) []Expiry {
 	notice := ends.Sub(issued) / 3

@@ -140,7 +140,7 @@ func Check(c *Cluster, d *Details) Report {
 	return r
 }
 
-// summarize sets the verdict and the title by the findings, which are sorted.
+// summarize sets the result and the title by the findings, which are sorted.
 func (r *Report) summarize() {
 	h := &r.Health
 	critical, warnings := countOf(h.Findings, admin.Critical), countOf(h.Findings, admin.Warning)

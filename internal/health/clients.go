@@ -67,7 +67,8 @@ func checkClient(c *Client) (admin.Finding, bool) {
 		f.Title = fmt.Sprintf("does not reach %s (%s)", c.Broken[0].Target, c.Broken[0].State)
 		f.Remedy = "Calls that need it wait there. Check the network between the two, and that the target runs."
 	case c.MissingObjects:
-		f.Kind, f.Subject = admin.KindFilesDamaged, "A file"
+		f.Kind = admin.KindFilesDamaged
+		f.Subject = "A file"
 		f.Title = "lacks an object on its OST, and gave an error on " + c.Node
 		f.Remedy = "Start all OSTs, then run strake check --repair. Afterwards lfs find MOUNT --damaged lists all such files."
 	case c.SkewMs != nil:

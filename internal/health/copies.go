@@ -74,7 +74,8 @@ func (c *Cluster) SetCopies(r *Copies, group *membership.Status) {
 				hosts[redundancy.HostOf(t.Address)] = true
 			}
 		case away != nil && allUsable:
-			t.covered, t.byParity = away, s.Coding.CodedFiles > 0
+			t.covered = away
+			t.byParity = s.Coding.CodedFiles > 0
 		case slices.Contains(r.Unneeded, t.Name):
 			t.unneeded = true
 			t.Severity = admin.Hint
@@ -131,7 +132,8 @@ func degraded(s *redundancy.Status) admin.Finding {
 	var parts []string
 	restored, lacking := "copies", "another copy"
 	if s.Coding.CodedFiles > 0 {
-		restored, lacking = "copies and coded objects", "another copy or coded object"
+		restored = "copies and coded objects"
+		lacking = "another copy or coded object"
 	}
 	remedy := "They are usable, and the MDS restores their " + restored + " by itself wherever it can: see lctl rebuild_status. "
 	if s.DegradedFiles > s.UnplacedFiles {

@@ -22,7 +22,7 @@ func checkIntegrity(t *Target) (found []admin.Finding) {
 	return found
 }
 
-// checkDirectory finds a data directory that exists twice, or was put back to an earlier state.
+// checkDirectory finds a data directory that exists twice, or was rolled back to an earlier state.
 func checkDirectory(t *Target) (found []admin.Finding) {
 	if t.Duplicate != "" {
 		found = append(found, admin.Warning.Finding(admin.KindTargetDuplicate, t.Name, "exists twice: "+t.Duplicate+" has a copy of its data directory",

@@ -6,7 +6,7 @@ import (
 	"github.com/strakefs/strake/internal/admin"
 )
 
-// Public is the report for a client that may not look at other nodes. It has the same verdict, and names no file, user, job or client.
+// Public is the report for a client that may not look at other nodes. It has the same result, and names no file, user, job or client.
 func (r Report) Public() Report {
 	r.Health.Findings = publicFindings(r.Health.Findings)
 	r.Unknown = nil
@@ -16,7 +16,9 @@ func (r Report) Public() Report {
 	if r.Redundancy != nil {
 		copied := *r.Redundancy
 		copied.Status.Unrepairable = nil
-		copied.Status.Coding.Mismatches, copied.Status.Coding.Thaws, copied.Status.Coding.Held = nil, nil, nil
+		copied.Status.Coding.Mismatches = nil
+		copied.Status.Coding.Thaws = nil
+		copied.Status.Coding.Held = nil
 		r.Redundancy = &copied
 	}
 	return r

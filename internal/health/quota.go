@@ -144,7 +144,8 @@ func (c *Cluster) quotaHints(owners []QuotaOwner) (hints []admin.Finding) {
 func checkOwner(o *QuotaOwner, keepsTrash bool, now time.Time) admin.Finding {
 	what, u := "space", &o.Space
 	if o.Inodes.urgency() > o.Space.urgency() {
-		what, u = "inodes", &o.Inodes
+		what = "inodes"
+		u = &o.Inodes
 	}
 	f := admin.Finding{Severity: o.Severity, Kind: admin.KindQuota, Subject: phrase.OwnerKind(o.Kind) + " " + phrase.Owner(o.ID, o.Name)}
 	f.Remedy = fmt.Sprintf("%s, or raise the limit: lfs setquota -%c %d%s%s MOUNT",

@@ -29,7 +29,7 @@ const (
 	StateUnreachable = "unreachable"
 	StateStopped     = "stopped"
 	StateFailed      = "failed"      // stopped itself, since it could not store what it would acknowledge
-	StateOutdated    = "outdated"    // put back to an earlier state, until the MDT has found what it lacks
+	StateOutdated    = "outdated"    // rolled back to an earlier state, until the MDT has found what it lacks
 	StateUnconfirmed = "unconfirmed" // not reached by the MDT since its start
 )
 

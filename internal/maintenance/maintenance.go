@@ -50,7 +50,7 @@ type Window struct {
 	Instances map[string]string `json:"instances,omitempty"`
 }
 
-// Verdict is the reply to each question and order about a host.
+// Verdict is the reply to each request about a host.
 type Verdict struct {
 	Host Host `json:"host"`
 	// Obstacles is empty for a yes.

@@ -39,11 +39,11 @@ type Order struct {
 	Force bool          `json:"force,omitempty"`
 	// Restarted makes Returned wait until each of the host's servers has started anew.
 	Restarted bool `json:"restarted,omitempty"`
-	// By names who gives the order. The process that receives it fills this in.
+	// By names who sends the request. The process that receives it fills this in.
 	By string `json:"by,omitempty"`
 }
 
-// Check says what is wrong with an order.
+// Check says what is wrong with a request.
 func (q *Order) Check() error {
 	if !slices.Contains([]Verb{Status, Check, Enter, Returned, Leave}, q.Verb) {
 		return status.Errorf(status.Invalid, "unknown order %.40q: take this command and the server from one build", q.Verb)

@@ -18,7 +18,7 @@ type Status struct {
 	Replicas []Replica `json:"replicas"`
 	// Self is the node that reports.
 	Self string `json:"self"`
-	// Serving says that the leader answers clients.
+	// Serving says that the leader replies to clients.
 	Serving bool `json:"serving"`
 	// Elections are the newest changes of leader, oldest first. ElectionCount counts all since the group began.
 	Elections     []Election `json:"elections,omitempty"`

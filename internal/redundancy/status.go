@@ -81,7 +81,8 @@ func (s *Status) NewCopies() int { return cmp.Or(s.Coding.DefaultMirrors, s.Defa
 func (p Progress) Share() float64 {
 	done, left := float64(p.BytesDone), float64(p.BytesLeft)
 	if left == 0 {
-		done, left = float64(p.FilesDone), float64(p.FilesLeft)
+		done = float64(p.FilesDone)
+		left = float64(p.FilesLeft)
 	}
 	return done / max(done+left, 1)
 }

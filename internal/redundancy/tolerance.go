@@ -56,11 +56,14 @@ func Tolerate(s *Status, group *membership.Status, ostHosts int) Tolerance {
 	cause, advice := s.weakness(t.Data)
 	why, what := metadataWeakness(group, t.Metadata)
 	if t.Data.Servers > 0 {
-		cause, advice = why, what
+		cause = why
+		advice = what
 	} else if t.Metadata.Servers == 0 {
-		cause, advice = why+", and "+cause, what+" "+advice
+		cause = why + ", and " + cause
+		advice = what + " " + advice
 	}
-	t.Summary, t.Advice = t.Summary+cause+".", advice
+	t.Summary = t.Summary + cause + "."
+	t.Advice = advice
 	return t
 }
 

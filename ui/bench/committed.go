@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"runtime"
@@ -96,7 +95,9 @@ func (g gang) start(ctx context.Context) (run func(time.Duration) (Rate, error),
 			for deadline := range deadlines[i] {
 				var r result
 				for ; r.err == nil && (r.steps == 0 || time.Now().Before(deadline)); r.steps++ {
-					r.err = cmp.Or(g.step(i, n), ctx.Err())
+					if r.err = g.step(i, n); r.err == nil {
+						r.err = ctx.Err()
+					}
 					n++
 				}
 				results <- r

@@ -38,7 +38,7 @@ type compareRow struct {
 	otherCPU time.Duration
 }
 
-// add enters a round, and brings the figures up to date.
+// add enters a round, and brings the metrics up to date.
 func (r *compareRow) add(round [2][]sliceCost) {
 	var calls, synced [2]piece
 	for arm, costs := range round {
@@ -52,9 +52,12 @@ func (r *compareRow) add(round [2][]sliceCost) {
 	r.calls.judge()
 	r.synced.add(synced)
 	r.synced.judge()
-	r.Ratio, r.Synced = r.calls.interval(), r.synced.interval()
-	r.Rounds, r.Rates = len(r.calls.Rounds), r.calls.Rates
-	r.ServerCPU, r.ClientCPU = r.calls.CPU, r.synced.CPU
+	r.Ratio = r.calls.interval()
+	r.Synced = r.synced.interval()
+	r.Rounds = len(r.calls.Rounds)
+	r.Rates = r.calls.Rates
+	r.ServerCPU = r.calls.CPU
+	r.ClientCPU = r.synced.CPU
 	r.Overlap = r.otherCPU.Seconds() / r.calls.sums[armOurs].plus(r.calls.sums[armControl]).elapsed.Seconds()
 	r.Verdict = verdictOfRow(r.Ratio, r.Rounds)
 }

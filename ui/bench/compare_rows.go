@@ -87,7 +87,8 @@ func dataSequences(items int) []sequence {
 	read := func(ctx context.Context, dirs sliceDirs) (Rate, error) { return inBlocks(stream(dirs).Read(ctx)) }
 	random := func(ctx context.Context, dirs sliceDirs) (Rate, error) {
 		s := stream(dirs)
-		s.TransferBytes, s.Direct = SmallBlock, true
+		s.TransferBytes = SmallBlock
+		s.Direct = true
 		return load.Random{Files: s, Count: int64(items)}.Read(ctx)
 	}
 	return []sequence{

@@ -37,7 +37,9 @@ type clusterPair [2]*system
 func (p clusterPair) slice(ctx context.Context, arm int, work func() (Rate, error)) (cost sliceCost, err error) {
 	own, other := p[arm], p[1-arm]
 	servers, clients := own.serversAndClients()
-	serversUsed, clientsUsed, otherUsed := meterCPU(servers), meterCPU(clients), meterCPU(other.list)
+	serversUsed := meterCPU(servers)
+	clientsUsed := meterCPU(clients)
+	otherUsed := meterCPU(other.list)
 	if cost.Rate, err = work(); err != nil {
 		return cost, err
 	}

@@ -125,7 +125,7 @@ func (d deployment) startServers(ctx context.Context, s *system) (join []string,
 	return join, nil
 }
 
-// votersOf counts the replicas that vote, as an MDS sees them; 0 if it does not answer.
+// votersOf counts the replicas that vote, as an MDS sees them; 0 if it does not reply.
 func votersOf(ctx context.Context, mds *process) (voters int) {
 	socket, err := paramsOf(ctx, mds.cmd.Process.Pid)
 	if err != nil {

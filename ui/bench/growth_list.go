@@ -104,8 +104,10 @@ func (l *coldListing) measure(ctx context.Context, s *system, now *doing) error 
 	var lines lineCount
 	var complaints bytes.Buffer
 	ls := exec.CommandContext(ctx, "ls", "-l")
-	ls.Dir, ls.Env = filepath.Join(s.mnts[0], largeFolder), append(os.Environ(), "LC_ALL=C")
-	ls.Stdout, ls.Stderr = &lines, &complaints
+	ls.Dir = filepath.Join(s.mnts[0], largeFolder)
+	ls.Env = append(os.Environ(), "LC_ALL=C")
+	ls.Stdout = &lines
+	ls.Stderr = &complaints
 	if _, err := os.Stat(ls.Dir); err != nil { // It waits for the MDS, which the clock is not to do.
 		return err
 	}
@@ -116,7 +118,8 @@ func (l *coldListing) measure(ctx context.Context, s *system, now *doing) error 
 			if err := ls.Run(); err != nil {
 				return fmt.Errorf("ls -l: %w: %.500s", err, &complaints)
 			}
-			l.Seconds, l.LsCPU = time.Since(began).Seconds(), (ls.ProcessState.UserTime() + ls.ProcessState.SystemTime()).Seconds()
+			l.Seconds = time.Since(began).Seconds()
+			l.LsCPU = (ls.ProcessState.UserTime() + ls.ProcessState.SystemTime()).Seconds()
 			return nil
 		})
 	})

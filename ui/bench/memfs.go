@@ -63,7 +63,8 @@ type memNode struct {
 }
 
 func (n *memNode) newChild(ctx context.Context, kind, mode uint32, out *fuse.EntryOut) *fs.Inode {
-	out.Mode, out.Nlink = mode, 1
+	out.Mode = mode
+	out.Nlink = 1
 	return n.NewPersistentInode(ctx, &memNode{mode: mode}, fs.StableAttr{Mode: kind})
 }
 
@@ -105,7 +106,9 @@ func (n *memNode) Rmdir(ctx context.Context, name string) syscall.Errno { return
 func (n *memNode) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	out.Mode, out.Nlink, out.Size = n.mode, 1, uint64(len(n.data))
+	out.Mode = n.mode
+	out.Nlink = 1
+	out.Size = uint64(len(n.data))
 	return fs.OK
 }
 

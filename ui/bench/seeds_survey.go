@@ -118,6 +118,7 @@ func (r *seedRun) survey(ctx context.Context, files int64) (create, unlink piece
 	if err == nil {
 		_, err = fmt.Sscan(text, &create.elapsed, &unlink.elapsed)
 	}
-	create.count, unlink.count = surveyThreads*files, surveyThreads*files
+	create.count = surveyThreads * files
+	unlink.count = surveyThreads * files
 	return create, unlink, err
 }

@@ -46,7 +46,8 @@ func (c *simClient) fillInBatches(ctx context.Context, name string, count int, d
 		for range min(count-made, wire.BatchChangesMax, int(fid.Width-next.OID)) {
 			batch.Changes = append(batch.Changes, &wirepb.Change{Kind: uint32(wire.ChangeCreate), TimeNs: now, Ino: next.Ino(), Dir: dir.Ino(),
 				Name: []byte(simName(made)), Mode: unix.S_IFREG | 0o644})
-			made, next.OID = made+1, next.OID+1
+			made++
+			next.OID++
 		}
 		var reply wirepb.BatchReply
 		err = c.mdt.Do(ctx, &rpc.Request{Op: wire.OpBatch, Body: batch, Reply: &reply})

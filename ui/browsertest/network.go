@@ -26,7 +26,8 @@ func Delegated(t *testing.T) bool {
 	}
 	// Finding a recent node may take a download, which the child cannot make.
 	find := exec.Command("../.ci/node", "command -v node")
-	find.Dir, find.Stderr = assets, t.Output()
+	find.Dir = assets
+	find.Stderr = t.Output()
 	node, err := find.Output()
 	if err != nil {
 		t.Fatalf("find node: %v", err)
@@ -41,7 +42,8 @@ func Delegated(t *testing.T) bool {
 	child := exec.Command("unshare", args...)
 	child.Env = append(os.Environ(), isolatedEnv+"=1", "PATH="+filepath.Dir(strings.TrimSpace(string(node)))+":"+os.Getenv("PATH"))
 	out := t.Output()
-	child.Stdout, child.Stderr = out, out
+	child.Stdout = out
+	child.Stderr = out
 	if err := child.Run(); err != nil {
 		t.Fatalf("in its own network namespace: %v", err)
 	}

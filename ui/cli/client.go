@@ -69,7 +69,7 @@ func NewClient() *cobra.Command {
 	return c
 }
 
-// keepProgram answers --pid for a process that is no supervisor. One with servers is no error, because a unit's reload does not know its roles.
+// keepProgram handles --pid for a process that is no supervisor. One with servers is no error, because a unit's reload does not know its roles.
 func keepProgram(out io.Writer, pid int, supervisors []param.Supervisor) error {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -98,7 +98,8 @@ func chooseMounts(args []string, supervisors []param.Supervisor, pid int) ([]mou
 	}
 	return slices.DeleteFunc(mounttab.All(), func(e mounttab.Entry) bool {
 		s := supervisorOf(e, supervisors)
-		return e.Type != mounttab.Strake || pid != 0 && (s == nil || s.PID != pid)
+		isOfAnother := pid != 0 && (s == nil || s.PID != pid)
+		return e.Type != mounttab.Strake || isOfAnother
 	}), nil
 }
 

@@ -26,7 +26,8 @@ func resolve(root *cobra.Command, args []string) (_ []string, err error) {
 	}
 	c, rest, _ := root.Find(args) // Its error is about an unknown command.
 	word := firstWord(c, rest)
-	if c.Name() == "help" || word == "help" && !takesOperands(c) {
+	helpFollows := word == "help" && !takesOperands(c)
+	if c.Name() == "help" || helpFollows {
 		i := slices.Index(args, "help")
 		return resolve(root, slices.Concat(args[:i], args[i+1:], []string{"--help"}))
 	}
@@ -131,7 +132,8 @@ func checkRepeats(c *cobra.Command, args []string) (err error) {
 func keepsOne(v pflag.Value) bool {
 	kind := reflect.Indirect(reflect.ValueOf(v)).Kind()
 	isScalar := kind <= reflect.Float64 || kind == reflect.String
-	return isScalar && v.Type() != "count" || v.Type() == "duration"
+	isReplaced := isScalar && v.Type() != "count"
+	return isReplaced || v.Type() == "duration"
 }
 
 // flagError adds the nearest flag to the error about an unknown one.

@@ -135,7 +135,10 @@ func acceptDirectories(s config.Settings) {
 
 // successorSettings are the next ones, unless they change what a mount cannot.
 func successorSettings(running, next config.Settings) (config.Settings, error) {
-	for _, key := range []string{config.KeyRole, config.KeyFSName, config.KeyMount, config.KeyOptions, config.KeyNodeName, config.KeyCertDir, config.KeyInsecure} {
+	for _, key := range []string{
+		config.KeyRole, config.KeyFSName, config.KeyMount, config.KeyOptions,
+		config.KeyNodeName, config.KeyCertDir, config.KeyInsecure,
+	} {
 		if !slices.Equal(running[key].Values, next[key].Values) {
 			return nil, fmt.Errorf("the configuration has changed its key %q, which takes an unmount: change it back, or stop and start the client", key)
 		}
@@ -237,7 +240,7 @@ func (w *worker) leaveRequests() <-chan struct{} {
 	return w.link.Leave
 }
 
-// leave answers a request to leave, and returns errLeft or an error that ends the worker. A signal ends the attempt, and is returned.
+// leave replies to a request to leave, and returns errLeft or an error that ends the worker. A signal ends the attempt, and is returned.
 func (r *runner) leave(node Worker) (sig os.Signal, err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	interrupted := make(chan os.Signal, 1)

@@ -24,13 +24,15 @@ func (s *Server) planAlert(c echo.Context, q *alert.Destination, p *plan) error 
 
 func (s *Server) planAlertRemoval(c echo.Context, q *byName, p *plan) error {
 	p.add("Alert destination "+q.Name, "exists", "")
-	p.Note, p.Command = "Messages that it still lacks are dropped.", shellLine("strake", "alert", "remove", q.Name)
+	p.Note = "Messages that it still lacks are dropped."
+	p.Command = shellLine("strake", "alert", "remove", q.Name)
 	request := manage.Request{Verb: manage.RemoveDestination, Destination: alert.Destination{Name: q.Name}}
 	return planCommand(c, s.opts.Commands, manage.Command, request, p)
 }
 
 func (s *Server) planAlertTest(c echo.Context, q *byName, p *plan) error {
-	p.Note, p.Command = "The leader sends one message to "+printable(q.Name)+".", shellLine("strake", "alert", "test", q.Name)
+	p.Note = "The leader sends one message to " + printable(q.Name) + "."
+	p.Command = shellLine("strake", "alert", "test", q.Name)
 	request := manage.Request{Verb: manage.TestDestination, Destination: alert.Destination{Name: q.Name}}
 	err := planCommand(c, s.opts.Commands, manage.Command, request, p)
 	send := p.run

@@ -28,7 +28,8 @@ func (a amount) text() string {
 func readAmount(what string, a amount, parse func(string) (uint64, error)) (*uint64, error) {
 	var text string
 	if len(a.RawMessage) > 0 && json.Unmarshal(a.RawMessage, &text) != nil {
-		text, parse = string(a.RawMessage), parseCount
+		text = string(a.RawMessage)
+		parse = parseCount
 	}
 	if text = strings.TrimSpace(text); text == "" {
 		return nil, nil

@@ -192,7 +192,7 @@ type cluster struct {
 
 	turn *semaphore.Weighted // of weight 1: who has it may gather
 
-	verdict atomic.Pointer[heardVerdict] // see askVerdict
+	verdict atomic.Pointer[leaderHealth] // see fetchLeaderHealth
 
 	mu      sync.Mutex
 	all     map[string]*neighbour // replaced one by one, never changed; guarded by mu
@@ -240,7 +240,7 @@ func (c *cluster) gather(ctx context.Context, age time.Duration, watched bool) {
 			c.problem = err
 			c.mu.Unlock()
 			if isDenial(err) {
-				c.askVerdict(ctx)
+				c.fetchLeaderHealth(ctx)
 			}
 			return
 		}

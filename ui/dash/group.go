@@ -80,9 +80,11 @@ func (f *feed) addGroup(o *overview, now time.Time) {
 	if g == nil {
 		for _, n := range f.others(now) {
 			if n.Home && n.Group != nil {
-				g, from = n.Group, n.origin(now)
+				g = n.Group
+				from = n.origin(now)
 				if o.Problem != "" {
-					from.Stale, from.AgeMs = true, now.Sub(n.said).Milliseconds()
+					from.Stale = true
+					from.AgeMs = now.Sub(n.said).Milliseconds()
 				}
 			}
 		}
@@ -113,10 +115,12 @@ func groupViewOf(g *membership.Status, from health.Origin) *groupView {
 			CopyBytes:   r.CopyBytes,
 		}
 		if r.Role == membership.Down && !r.Reconnecting {
-			one.Severity, one.Lag = admin.Critical, nil
+			one.Severity = admin.Critical
+			one.Lag = nil
 			one.Problem = printable(r.Absence.Reason)
 		} else if f, ok := health.CheckReplica(&r); ok {
-			one.Severity, one.Problem = f.Severity, printable(f.Title)
+			one.Severity = f.Severity
+			one.Problem = printable(f.Title)
 		}
 		v.Replicas = append(v.Replicas, one)
 	}
@@ -141,7 +145,9 @@ func (c *cluster) demoteDeposedLocked() {
 		}
 		demoted := *n
 		demoted.report = report{Host: n.Host, Version: n.Version, SinceMs: n.SinceMs, AtMs: n.AtMs, Group: n.Group, Client: n.Client, Events: n.Events}
-		demoted.NodeName, demoted.Drives, demoted.CrashesMs = n.NodeName, n.Drives, n.CrashesMs
+		demoted.NodeName = n.NodeName
+		demoted.Drives = n.Drives
+		demoted.CrashesMs = n.CrashesMs
 		demoted.Roles = slices.DeleteFunc(slices.Clone(n.Roles), func(role string) bool { return role == "mgs" })
 		demoted.Targets = slices.DeleteFunc(slices.Clone(n.Targets), func(t targetCard) bool { return t.Kind == "MDT" })
 		if i := slices.IndexFunc(n.Targets, func(t targetCard) bool { return t.Kind == "MDT" }); i >= 0 {

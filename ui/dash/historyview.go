@@ -75,7 +75,7 @@ func (s *Server) keepHistory(ctx context.Context) {
 				if self.Group != nil || slices.Contains(self.Roles, "oss") {
 					s.feed.cluster.gather(ctx, historyEvery/2, false)
 				} else {
-					s.feed.cluster.askVerdict(ctx)
+					s.feed.cluster.fetchLeaderHealth(ctx)
 				}
 				continue
 			}

@@ -72,7 +72,7 @@ func (s *Server) planMaintenance(c echo.Context, q *maintenanceChange, p *plan) 
 	return invalid("action is enter or leave")
 }
 
-// serviceState says whether the host of a verdict is in maintenance now.
+// serviceState says whether the host of a result is in maintenance now.
 func serviceState(v *maintenance.Verdict) string {
 	if v.Window != nil && v.Window.Covers(v.Host) {
 		return "in maintenance"
@@ -123,7 +123,8 @@ func (s *Server) planTokenRevocation(c echo.Context, q *revocation, p *plan) err
 		return cmp.Or(err, status.Errorf(status.NotExist, "no valid token has the ID %.20q", q.ID))
 	}
 	p.add("Token "+q.ID, "valid", "revoked")
-	p.Note, p.Command = "Nodes that have joined with it stay.", shellLine("strake", "token", "revoke", q.ID)
+	p.Note = "Nodes that have joined with it stay."
+	p.Command = shellLine("strake", "token", "revoke", q.ID)
 	p.run = func(context.Context) error {
 		_, err := s.changeAuthority(c, &auth.Order{Verb: auth.VerbRevokeToken, Name: q.ID})
 		return err
@@ -181,7 +182,8 @@ func (s *Server) planSecret(c echo.Context, verb manage.Verb, q *accountChange, 
 
 func (s *Server) planAccountRemoval(c echo.Context, q *byName, p *plan) error {
 	p.add("Account "+q.Name, "exists", "")
-	p.Note, p.Command = "Its sessions end. The secret in admin.token goes on working.", shellLine("strake", "user", "remove", q.Name)
+	p.Note = "Its sessions end. The secret in admin.token goes on working."
+	p.Command = shellLine("strake", "user", "remove", q.Name)
 	request := manage.Request{Verb: manage.RemoveAccount, Account: account.Account{Name: q.Name}}
 	return planCommand(c, s.opts.Commands, manage.Command, request, p)
 }

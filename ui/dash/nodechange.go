@@ -40,10 +40,10 @@ type joinRequest struct {
 	Service bool `json:"service,omitempty"`
 }
 
-// maxTokenSec bounds the life of a token that passes through a browser and a clipboard.
+// maxTokenSec bounds the lifetime of a token that passes through a browser and a clipboard.
 const maxTokenSec = 24 * 3600
 
-// check returns the order for the token.
+// check returns the request for the token.
 func (q *joinRequest) check() (*auth.Order, error) {
 	roles := map[string]rpc.Roles{"oss": rpc.RoleOSS, "client": rpc.RoleClient, "mds": rpc.RoleMDS, "host": rpc.RoleMDS}[q.Role]
 	ttl, err := readAmount("The token's life", q.TTLSec, units.Seconds)
@@ -95,14 +95,16 @@ func (q *joinRequest) command(fsname string, site *Site) string {
 	if q.Service {
 		words = append(words, "service", "install")
 	}
-	switch words = append(words, "--role="+strings.Replace(q.Role, "host", "mds,oss", 1)); q.Role {
+	words = append(words, "--role="+strings.Replace(q.Role, "host", "mds,oss", 1))
+	switch q.Role {
 	case "host":
 		words = append(words, "--replica", "--data", "mdt="+q.Dir)
 		for _, dir := range q.OSTs {
 			words = append(words, "--data", "ost="+dir)
 		}
 	case "client":
-		before, words = shellLine("mkdir", "-p", q.Dir)+" && ", append(words, "--mount", q.Dir)
+		before = shellLine("mkdir", "-p", q.Dir) + " && "
+		words = append(words, "--mount", q.Dir)
 	case "mds":
 		words = append(words, "--replica", "--data", q.Dir)
 	default:
@@ -115,7 +117,7 @@ func (q *joinRequest) command(fsname string, site *Site) string {
 }
 
 func (s *Server) planJoin(c echo.Context, q *joinRequest, p *plan) error {
-	order, err := q.check()
+	request, err := q.check()
 	if err != nil {
 		return err
 	}
@@ -132,19 +134,19 @@ func (s *Server) planJoin(c echo.Context, q *joinRequest, p *plan) error {
 		}
 		return nil
 	}
-	p.add("Token for role "+order.Roles.String(), "", "valid for "+secondsText(uint64(order.TTL.Seconds())))
+	p.add("Token for role "+request.Roles.String(), "", "valid for "+secondsText(uint64(request.TTL.Seconds())))
 	p.add("Who can join with it", "nobody", cmp.Or(q.Name, "any number of nodes"))
 	if q.Root {
 		p.add("Root on that node", "no access", "root in the file system")
 	}
 	p.Note = "Treat the token as a password. It is shown once."
-	if order.Roles == rpc.RoleMDS {
+	if request.Roles == rpc.RoleMDS {
 		p.Note += " It hands over all metadata and the key of the certificate authority. Three replicas survive the loss of one; two survive nothing."
 	} else if q.Role == "client" && !q.Root {
 		p.Note += " Root is squashed, except on a client that joins from a server's IP address: there it keeps root's rights."
 	}
 	p.run = func(context.Context) error {
-		out, err := s.changeAuthority(c, order)
+		out, err := s.changeAuthority(c, request)
 		p.Paste = line + " --token " + out.Secret
 		return err
 	}
@@ -177,7 +179,8 @@ func (s *Server) planRevoke(c echo.Context, q *revocation, p *plan) error {
 	for _, target := range node.Targets {
 		p.add(target, "served by it", "down")
 	}
-	p.Note, p.Command = "It is cut off at once and for good. What it has not written back is lost.", shellLine("strake", "node", "revoke", node.ID)
+	p.Note = "It is cut off at once and for good. What it has not written back is lost."
+	p.Command = shellLine("strake", "node", "revoke", node.ID)
 	if slices.ContainsFunc(list.Nodes, func(n auth.Node) bool { return n.ID != node.ID && n.Address == node.Address && n.State != "revoked" }) {
 		p.Note += " Other nodes have joined from " + node.Address + " too: revoke each to cut that machine off."
 	}
@@ -228,6 +231,9 @@ func (s *Server) planNodemap(c echo.Context, q *nodemapChange, p *plan) error {
 			}
 		}
 	}
-	p.run = func(context.Context) error { return s.order(c, "mgs.MGS.nodemap", string(request)) }
+	p.run = func(context.Context) error {
+		change := paramChange{Path: "mgs.MGS.nodemap", Value: string(request)}
+		return s.carryOut(c, change, func(*neighbour) bool { return false }) // In this process only.
+	}
 	return cmp.Or(err, refused)
 }

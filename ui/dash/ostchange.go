@@ -41,11 +41,12 @@ func deactivated(r *stats.Registry, ost string) bool {
 	return slices.Contains(r.Permanent(), stats.Setting{Pattern: activeSwitch(ost), Value: "0"})
 }
 
-// addOrders adds to an OST what administrators have made of it, and what they can do next.
-func (s *Server) addOrders(v *siteTarget, o *overview, closed bool) {
+// addActions adds to an OST what administrators have made of it, and what they can do next.
+func (s *Server) addActions(v *siteTarget, o *overview, closed bool) {
 	also := func(word string, severity admin.Severity) {
 		if v.State == StateActive {
-			v.State, v.Severity = word, severity
+			v.State = word
+			v.Severity = severity
 		} else {
 			v.State += ", " + word
 		}
@@ -120,7 +121,7 @@ var ostActions = map[string]ostAction{
 	"activate": {active: "1", lctl: "activate -P", state: "activated", note: "All nodes use it again."},
 }
 
-// checkPatience bounds the search for files that need an OST. In a file system too large for that, the order itself refuses.
+// checkPatience bounds the search for files that need an OST. In a file system too large for that, the command itself refuses.
 const checkPatience = 2 * time.Second
 
 func (s *Server) planOST(c echo.Context, q *targetOrder, p *plan) error {
@@ -187,7 +188,8 @@ func (s *Server) planScrub(c echo.Context, q *targetOrder, p *plan) error {
 	if len(nodes) == 0 {
 		return status.Errorf(status.NotExist, "no target that is up and can scrub is called %q", q.Target)
 	}
-	p.Note, p.Command = "A scrub verifies all that a target stores, and yields to applications.", shellLine("lctl", "scrub_"+q.Action, q.Target)
+	p.Note = "A scrub verifies all that a target stores, and yields to applications."
+	p.Command = shellLine("lctl", "scrub_"+q.Action, q.Target)
 	p.run = func(context.Context) error {
 		return s.carryOut(c, paramChange{Path: "osd-strake." + targetPattern(q.Target) + ".scrub", Value: q.Action},
 			func(n *neighbour) bool { return nodes[n.node] })
@@ -228,7 +230,8 @@ func (s *Server) planPool(c echo.Context, q *poolChange, p *plan) error {
 		return err
 	}
 	old, exists := site.Pools[q.Name]
-	if err := layout.CheckPoolName(q.Name); err != nil || q.Destroy && (!exists || len(q.OSTs) > 0) {
+	cannotDestroy := q.Destroy && (!exists || len(q.OSTs) > 0)
+	if err := layout.CheckPoolName(q.Name); err != nil || cannotDestroy {
 		return invalid("%v", cmp.Or(err, errors.New("destroy takes the name of a pool that exists, and no OSTs")))
 	}
 	osts := map[string][]uint32{} // by verb
@@ -248,7 +251,9 @@ func (s *Server) planPool(c echo.Context, q *poolChange, p *plan) error {
 	p.Note = "New files follow the pool. Existing ones stay where they are."
 	p.run = func(ctx context.Context) error {
 		for _, verb := range []string{"new", "add", "remove", "destroy"} {
-			if needed := len(osts[verb]) > 0 || verb == "new" && !exists || verb == "destroy" && q.Destroy; !needed {
+			creates := verb == "new" && !exists
+			destroys := verb == "destroy" && q.Destroy
+			if len(osts[verb]) == 0 && !creates && !destroys {
 				continue
 			}
 			change := command.PoolChange{Verb: verb, Name: q.Name, OSTs: osts[verb]}

@@ -87,11 +87,6 @@ func changeRoute[T any](at echo.MiddlewareFunc, method, path, does string, prepa
 	return route{method, path, forAdmins, at(handle), does, []string{"preview"}, *new(T), planView{}}
 }
 
-// order sets a parameter of this process, as lctl does to give a server an order.
-func (s *Server) order(c echo.Context, path, value string) error {
-	return s.carryOut(c, paramChange{Path: path, Value: value}, func(*neighbour) bool { return false })
-}
-
 // submit gives a job of this process a command, and records who has.
 func (s *Server) submit(c echo.Context, job admin.Job, command admin.Command) error {
 	err := s.opts.AdminJobs.Submit(job, command)

@@ -68,9 +68,10 @@ func (f *feed) addFirstSteps(o *overview, now time.Time) {
 	if r == nil || o.Problem != "" || o.Traffic == nil || now.Sub(time.UnixMilli(r.SinceMs)) > newTime {
 		return
 	}
+	hasFiles := o.Files != nil && o.Files.Total-o.Files.Free > 1
 	steps := []firstStep{
 		{"oss", "Add a storage server, which holds the data of files.", slices.ContainsFunc(o.Targets, func(t health.Target) bool { return t.Kind == "OST" })},
-		{"client", "Mount the file system on a client.", o.Traffic.Clients > 0 || o.Files != nil && o.Files.Total-o.Files.Free > 1},
+		{"client", "Mount the file system on a client.", o.Traffic.Clients > 0 || hasFiles},
 		{"backup", "Protect the metadata with a backup on another disk, or with replicas.", o.cluster.Replicated() || r.ElsewhereMs != 0},
 	}
 	if slices.ContainsFunc(steps, func(s firstStep) bool { return !s.Done }) {

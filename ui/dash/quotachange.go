@@ -106,17 +106,23 @@ func (s *Server) planQuota(c echo.Context, q *quotaChange, p *plan) error {
 	if n.Default {
 		who = "default"
 	}
-	p.Note, p.silent = phrase.OwnerKind(n.Kind)+" "+who+" gets these limits at once.", true
-	n.Space, n.Inodes = &QuotaLimits{old.Space.Soft, old.Space.Hard}, &QuotaLimits{old.Inodes.Soft, old.Inodes.Hard}
+	p.Note = phrase.OwnerKind(n.Kind) + " " + who + " gets these limits at once."
+	p.silent = true
+	n.Space = &QuotaLimits{old.Space.Soft, old.Space.Hard}
+	n.Inodes = &QuotaLimits{old.Inodes.Soft, old.Inodes.Hard}
 	for i, l := range []struct {
 		what  string
 		given amount
 		value *uint64
 	}{{"Space, soft", q.Space.Soft, &n.Space.Soft}, {"Space, hard", q.Space.Hard, &n.Space.Hard},
 		{"Inodes, soft", q.Inodes.Soft, &n.Inodes.Soft}, {"Inodes, hard", q.Inodes.Hard, &n.Inodes.Hard}} {
-		parse, say, used := parseBytes, bytesText, old.Space.Used
+		parse := parseBytes
+		say := bytesText
+		used := old.Space.Used
 		if i >= 2 {
-			parse, say, used = parseCount, countText, old.Inodes.Used
+			parse = parseCount
+			say = countText
+			used = old.Inodes.Used
 		}
 		given, err := readAmount(l.what, l.given, parse)
 		if err != nil {
@@ -176,7 +182,8 @@ func (s *Server) planGrace(c echo.Context, q *graceChange, p *plan) (err error) 
 		SpaceGrace:  read("Space grace", q.SpaceSec, all[i].SpaceSec),
 		InodesGrace: read("Inode grace", q.InodesSec, all[i].InodesSec),
 	}
-	p.run, p.silent = s.quotaRun(c, n, "ids", p), true
+	p.run = s.quotaRun(c, n, "ids", p)
+	p.silent = true
 	return err
 }
 

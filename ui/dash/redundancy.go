@@ -54,7 +54,8 @@ func (f *feed) addRedundancy(o *overview, now time.Time) {
 		}
 	}
 	usable, coded := o.Redundancy.Status.UsableByDefault(slices.Collect(maps.Values(available)))
-	o.UsableBytes, o.UsableCoded = &usable, coded
+	o.UsableBytes = &usable
+	o.UsableCoded = coded
 	for _, name := range o.Redundancy.Unneeded {
 		if s := o.cluster.Target(name).Space; s != nil {
 			o.Space.TotalBytes -= s.TotalBytes

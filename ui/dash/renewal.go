@@ -65,7 +65,8 @@ func (s *servedCert) beginLoad() (current *ownCert, due bool) {
 func (s *servedCert) endLoad(next *ownCert, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.loading, s.checkedAt = false, s.now()
+	s.loading = false
+	s.checkedAt = s.now()
 	if err != nil {
 		if err.Error() != s.failure {
 			s.log.Warn("the dashboard goes on with its old certificate", "err", err)
@@ -76,7 +77,8 @@ func (s *servedCert) endLoad(next *ownCert, err error) {
 	if sum := fingerprint(&next.Certificate); sum != fingerprint(&s.current.Certificate) {
 		s.log.Info("the dashboard has a new certificate", "sha256", sum)
 	}
-	s.current, s.failure = next, ""
+	s.current = next
+	s.failure = ""
 }
 
 // certFiles is where a dashboard's certificate comes from.

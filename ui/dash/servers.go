@@ -87,7 +87,8 @@ func addMaintenance(all []processView, w *maintenance.Window) {
 		}
 		if w != nil {
 			hasOST := slices.ContainsFunc(p.Targets, func(t siteTarget) bool { return slices.Contains(w.OSTs, t.Name) })
-			p.InMaintenance = hasOST || slices.Contains(p.Roles, "mds") && slices.Contains(w.Replicas, cmp.Or(p.Replica, p.Name))
+			hasReplica := slices.Contains(p.Roles, "mds") && slices.Contains(w.Replicas, cmp.Or(p.Replica, p.Name))
+			p.InMaintenance = hasOST || hasReplica
 		}
 	}
 }

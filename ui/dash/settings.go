@@ -78,7 +78,8 @@ func (s *Server) planNumbers(c echo.Context, settings []setting, p *plan, change
 	for _, one := range settings {
 		parse, say := parseCount, countText
 		if strings.HasSuffix(one.key, "Sec") {
-			parse, say = units.Seconds, secondsText
+			parse = units.Seconds
+			say = secondsText
 		} else if one.most == 1 {
 			say = func(n uint64) string { return [...]string{"off", "on"}[min(n, 1)] }
 		}

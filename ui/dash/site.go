@@ -20,7 +20,7 @@ import (
 type Admin interface {
 	// Site reads the configuration.
 	Site(ctx context.Context) (Site, error)
-	// Obey gives an order to the certificate authority.
+	// Obey sends a command to the certificate authority.
 	Obey(ctx context.Context, q *auth.Order) (auth.Outcome, error)
 	// ChangePool carries out new, destroy, add or remove, and returns an error or nil for each OST.
 	ChangePool(ctx context.Context, verb, name string, osts []uint32) ([]error, error)
@@ -64,7 +64,7 @@ type siteView struct {
 	// DefaultEC is the erasure code of new files: K+M, or none.
 	DefaultEC string  `json:"defaultEc,omitempty"`
 	Backups   Backups `json:"backups"`
-	// Backup and Rebalance are the last orders, with "state" and, after a failure, "error".
+	// Backup and Rebalance are the last commands, with "state" and, after a failure, "error".
 	Backup    map[string]string `json:"backup"`
 	Rebalance map[string]string `json:"rebalance"`
 	upkeepView
@@ -100,7 +100,7 @@ type siteTarget struct {
 	State    string         `json:"state"`
 	Severity admin.Severity `json:"tone"`
 	Drives   []disks.Drive  `json:"drives,omitempty"`
-	// Detail is the progress of a drain or scrub, or why an order has failed.
+	// Detail is the progress of a drain or scrub, or why a command has failed.
 	Detail string        `json:"detail,omitempty"`
 	Space  *health.Space `json:"space,omitempty"`
 	// Actions are those of /api/v1/cluster/ost that make sense now.
@@ -161,8 +161,10 @@ func (s *Server) siteProcesses(o *overview, site *Site) []processView {
 			p.Mount = n.Client.Mount
 		}
 		if i := slices.IndexFunc(o.Nodes, func(v nodeView) bool { return v.Node == n.node }); i >= 0 {
-			p.Address, p.replicaDir = o.Nodes[i].Address, n.ReplicaDir
-			p.Name, p.drives = o.Nodes[i].Name, n.Drives
+			p.Address = o.Nodes[i].Address
+			p.replicaDir = n.ReplicaDir
+			p.Name = o.Nodes[i].Name
+			p.drives = n.Drives
 			servers = append(servers, p)
 		} else if len(n.Targets) == 0 {
 			clients = append(clients, p)
@@ -173,7 +175,10 @@ func (s *Server) siteProcesses(o *overview, site *Site) []processView {
 		if _, listed := site.OSTs[t.Name]; !listed && t.Kind == "OST" {
 			continue // It has just been removed.
 		}
-		at := slices.IndexFunc(servers, func(p processView) bool { return p.Node == t.Node || t.Node == "" && p.Address == t.Address })
+		at := slices.IndexFunc(servers, func(p processView) bool {
+			matchesByAddress := t.Node == "" && p.Address == t.Address
+			return p.Node == t.Node || matchesByAddress
+		})
 		if at < 0 {
 			role := map[string]string{"MDT": "mds", "OST": "oss"}[t.Kind]
 			at = len(servers)
@@ -237,7 +242,8 @@ func withFollowers(servers []processView, o *overview) []processView {
 func (s *Server) siteTarget(o *overview, t *health.Target, card *targetCard, site *Site) siteTarget {
 	v := siteTarget{Name: t.Name, Kind: t.Kind, State: t.State, Severity: t.Severity, Space: t.Space, Actions: []string{}}
 	last := s.feed.cluster.placeOf(t.Name)
-	v.Dir, v.Drives = last.dir, last.drives
+	v.Dir = last.dir
+	v.Drives = last.drives
 	if card != nil {
 		v.Dir = card.Dir
 		if card.Scrub != nil && card.Scrub.State == "running" && !t.Down {
@@ -245,11 +251,12 @@ func (s *Server) siteTarget(o *overview, t *health.Target, card *targetCard, sit
 		}
 	}
 	if t.Down {
-		v.State, v.Space = "down", nil
+		v.State = "down"
+		v.Space = nil
 		v.Severity = t.Outlook().Severity
 	}
 	if t.Kind == "OST" {
-		s.addOrders(&v, o, site.OSTs[t.Name].Closed)
+		s.addActions(&v, o, site.OSTs[t.Name].Closed)
 	}
 	return v
 }

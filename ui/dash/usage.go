@@ -37,7 +37,7 @@ const (
 type usageView struct {
 	AtMs int64  `json:"atMs"`
 	Path string `json:"path"`
-	// Done is false while the figures still grow.
+	// Done is false while the metrics still grow.
 	Done bool `json:"done"`
 	// Total is all below the directory, and Own what is not in a subdirectory.
 	Total       usageTotal `json:"total"`
@@ -176,7 +176,9 @@ func (s *usageScan) run(ctx context.Context, path string) {
 	err := s.walk(ctx, strings.TrimSuffix(path, "/"), nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.problem, s.endedAt, s.linked = cmp.Or(err, s.problem), time.Now(), nil
+	s.problem = cmp.Or(err, s.problem)
+	s.endedAt = time.Now()
+	s.linked = nil
 }
 
 // walk adds a directory's tree to a subdirectory of the top, or is that of the top if into is nil. It fails only if the scan is to end.
@@ -199,7 +201,8 @@ func (s *usageScan) walk(ctx context.Context, dir string, into *usageTotal) erro
 				}
 			}
 		}
-		after, more = page.Next, page.Next != 0
+		after = page.Next
+		more = page.Next != 0
 	}
 	return nil
 }

@@ -17,10 +17,10 @@ import (
 	"github.com/strakefs/strake/internal/health"
 )
 
-// Verdicts passes the home's health on: to alerts, to Prometheus, and to clients that do not see other nodes.
+// Verdicts passes the leader's health on: to alerts, to Prometheus, and to clients that do not see other nodes.
 type Verdicts struct {
 	feed     *feed
-	findings findingFigures
+	findings findingMetrics
 
 	turn   *semaphore.Weighted // of weight 1
 	public []byte              // the last result of Public; guarded by turn
@@ -66,24 +66,24 @@ func (v *Verdicts) counted(metrics http.Handler) echo.HandlerFunc {
 	}
 }
 
-// heardVerdict is the home's verdict as a client has got it.
-type heardVerdict struct {
+// leaderHealth is the leader's health report as a client has got it.
+type leaderHealth struct {
 	health.Report
 	heardAt time.Time
 }
 
-// askVerdict gets the home's verdict. An MGS of release 0.2.0 has none.
-func (c *cluster) askVerdict(ctx context.Context) {
+// fetchLeaderHealth gets the leader's health report. An MGS of release 0.2.0 has none.
+func (c *cluster) fetchLeaderHealth(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
 	defer cancel()
-	v := &heardVerdict{heardAt: time.Now()}
+	v := &leaderHealth{heardAt: time.Now()}
 	if packed, err := c.link.Ask(ctx, "", nil); err != nil || unpack(packed, &v.Report) != nil {
 		v = nil
 	}
 	c.verdict.Store(v)
 }
 
-// currentVerdict is nil unless askVerdict has succeeded lately.
+// currentVerdict is nil unless fetchLeaderHealth has succeeded lately.
 func (c *cluster) currentVerdict(now time.Time) *health.Report {
 	if v := c.verdict.Load(); v != nil && now.Sub(v.heardAt) < historyEvery+viewTimeout {
 		return &v.Report
@@ -103,13 +103,13 @@ func (c *cluster) denied() bool {
 	return isDenial(c.problem)
 }
 
-// findingFigures are the metrics strake_health_*. They are counted beforehand, since a check of health reads the registry itself.
-type findingFigures struct {
-	last atomic.Pointer[[]stats.Figure] // nil in every process but the home
+// findingMetrics are the metrics strake_health_*. They are counted beforehand, since a check of health reads the registry itself.
+type findingMetrics struct {
+	last atomic.Pointer[[]stats.Figure] // nil in every process but the leader
 }
 
-// count replaces the figures. Findings that maintenance holds are left out.
-func (f *findingFigures) count(r *health.Report) {
+// count replaces the metrics. Findings that maintenance holds are left out.
+func (f *findingMetrics) count(r *health.Report) {
 	type class struct {
 		kind     admin.FindingKind
 		severity admin.Severity
@@ -132,15 +132,15 @@ func (f *findingFigures) count(r *health.Report) {
 	f.last.Store(&figures)
 }
 
-func (f *findingFigures) figures() []stats.Figure {
+func (f *findingMetrics) figures() []stats.Figure {
 	if last := f.last.Load(); last != nil {
 		return *last
 	}
 	return nil
 }
 
-// text has the figures that are not 0.
-func (f *findingFigures) text() string {
+// text has the metrics that are not 0.
+func (f *findingMetrics) text() string {
 	var lines []string
 	for _, one := range f.figures() {
 		for _, l := range one.Labels {

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -22,7 +23,8 @@ func (e *exam) checkFeatures(major, minor int) {
 		has, known := found[f.Name]
 		var sinceMajor, sinceMinor int
 		if _, err := fmt.Sscanf(f.Needs, "Linux %d.%d", &sinceMajor, &sinceMinor); !known && err == nil {
-			has, known = major > sinceMajor || major == sinceMajor && minor >= sinceMinor, true
+			has = cmp.Or(cmp.Compare(major, sinceMajor), cmp.Compare(minor, sinceMinor)) >= 0
+			known = true
 		}
 		if has {
 			e.say(ok, "", "%s: yes", f.Name)

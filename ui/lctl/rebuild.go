@@ -16,7 +16,7 @@ import (
 	"github.com/strakefs/strake/ui/terminal"
 )
 
-// rebuildStatus asks the MDT's leader, and returns its JSON too. It connects anew, as task.order does.
+// rebuildStatus asks the MDT's leader, and returns its JSON too. It connects anew.
 func rebuildStatus(socket string) (s redundancy.Status, text string, err error) {
 	p, err := param.Dial(context.Background(), socket)
 	if err != nil {
@@ -91,7 +91,8 @@ func (s *session) awaitRebuild(socket string, wait bool) (redundancy.Status, str
 	defer s.line.Show(func() string { return line.Load().(string) })()
 	for ; ; time.Sleep(lookEvery) {
 		now, text, err := rebuildStatus(socket)
-		if err != nil || !wait || now.Counted && now.DegradedFiles <= now.UnplacedFiles+now.StuckFiles {
+		isFinished := now.Counted && now.DegradedFiles <= now.UnplacedFiles+now.StuckFiles
+		if err != nil || !wait || isFinished {
 			return now, text, err
 		}
 		line.Store(progressText(now.Progress))

@@ -42,11 +42,11 @@ a restart.
 With --wait the exit status is 1 if a target knows of damage afterwards. Ctrl-C ends the wait, not the scrub.`,
 		Example: "  lctl scrub_start\n  lctl scrub_start --wait strake-OST0002",
 		RunE: run(h, func(s *session, targets []string) error {
-			order := "start"
+			verb := "start"
 			if reset {
-				order = "reset"
+				verb = "reset"
 			}
-			all := s.scrub(targets, order)
+			all := s.scrub(targets, verb)
 			if wait {
 				all = s.awaitScrub(all)
 			}
@@ -99,14 +99,14 @@ lfs find MOUNT --damaged lists all damaged files by path.`,
 	return c
 }
 
-// scrub gives an order to the scrubbers of targets, or of all if none is named, and returns their states in order of name.
-func (s *session) scrub(targets []string, order string) (all []scrubStatus) {
+// scrub sends a command to the scrubbers of targets, or of all if none is named, and returns their states in order of name.
+func (s *session) scrub(targets []string, verb string) (all []scrubStatus) {
 	if len(targets) == 0 {
 		targets = []string{"*"}
 	}
 	for _, target := range targets {
 		failed := s.code
-		nodes := s.ask(func(p *param.Process) ([]param.Node, error) { return p.Set("osd-strake."+target+".scrub", order) })
+		nodes := s.ask(func(p *param.Process) ([]param.Node, error) { return p.Set("osd-strake."+target+".scrub", verb) })
 		switch {
 		case len(nodes) > 0 || s.code != failed:
 		case target == "*":
@@ -146,7 +146,8 @@ func (s *session) awaitScrub(all []scrubStatus) []scrubStatus {
 			t := &all[i]
 			sum += t.TotalBytes
 			if t.State == "running" {
-				running, done = true, done+t.ReadBytes
+				running = true
+				done += t.ReadBytes
 			} else {
 				done += t.TotalBytes
 			}

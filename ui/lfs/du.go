@@ -98,7 +98,8 @@ func (s *session) printSpace(f *duFlags, row *spaceRow, path, user string) error
 	if f.asJSON {
 		object := map[string]any{"path": jsontext.String(path), "space": row.space, "size": row.size, "inodes": row.inodes}
 		if user != "" {
-			object["user"], object["uid"] = jsontext.String(user), row.uid
+			object["user"] = jsontext.String(user)
+			object["uid"] = row.uid
 		}
 		return json.NewEncoder(s.out).Encode(object)
 	}

@@ -163,7 +163,8 @@ func (x *extension) tree(root string) error {
 		err = x.walk(root, x.await, func(e *found) bool { return e.IsFile() && e.layout.Degraded() })
 	}
 	x.printf("%s: %d files extended to %d mirrors\n", safe(root), x.extended.Load()-before, x.total(1))
-	return cmp.Or(err, x.out.Flush())
+	flushErr := x.out.Flush()
+	return cmp.Or(err, flushErr)
 }
 
 // walk runs do on the files of a tree that choose picks.
@@ -180,7 +181,9 @@ func (x *extension) walk(root string, do func(string, *mirroredFile) error, choo
 		}
 		return b
 	}}
-	return cmp.Or(x.search(&query{paths: []string{root}, maxDepth: math.MaxInt, actions: []action{visit}}), jobs.Wait())
+	err := x.search(&query{paths: []string{root}, maxDepth: math.MaxInt, actions: []action{visit}})
+	jobsErr := jobs.Wait() // Also after a failed search: the jobs that have started use x.
+	return cmp.Or(err, jobsErr)
 }
 
 // report passes over what has been removed meanwhile, and over what has nothing on OSTs to mirror.
@@ -192,8 +195,11 @@ func (x *extension) report(path string, err error) {
 
 func (x *extension) directory(path string) error {
 	l, err := presentLayout(path)
-	if err != nil || !x.lacks(l) || !l.Mirrored() && x.mirroredByDefault(path) {
+	if err != nil || !x.lacks(l) {
 		return err
+	}
+	if !l.Mirrored() && x.mirroredByDefault(path) {
+		return nil
 	}
 	if l, err = x.groups.extend(l, x.total(1)); err != nil {
 		return err

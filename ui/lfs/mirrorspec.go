@@ -56,7 +56,8 @@ func groupsOf(list []given) (mirrorGroups, error) {
 		if err != nil {
 			return nil, err
 		}
-		all, list = append(all, g), list[end:]
+		all = append(all, g)
+		list = list[end:]
 	}
 	if n := all.count(); n > layout.MaxMirrors {
 		return nil, usagef("%d mirrors: a file has at most %d", n, layout.MaxMirrors)
@@ -81,7 +82,10 @@ func parseGroup(list []given) (g mirrorGroup, err error) {
 			}
 			g.flags = flags.with
 		default:
-			rest, g.shaped = append(rest, f), g.shaped || f.name != poolFlag && f.name != codeFlag
+			rest = append(rest, f)
+			if f.name != poolFlag && f.name != codeFlag {
+				g.shaped = true
+			}
 		}
 	}
 	g.template, err = templateOf(specsOf(rest), 0)
@@ -109,7 +113,8 @@ func (g *mirrorGroup) fits(l *layout.Layout) bool {
 	full := l.Clone()
 	full.Inherit()
 	return !g.shaped || slices.EqualFunc(g.template.Components, full.Components, func(want, has layout.Component) bool {
-		count := want.StripeCount == 0 || want.StripeCount == has.StripeCount || want.PerOST() > 0 && len(has.Stripes) > 0
+		followsOSTs := want.PerOST() > 0 && len(has.Stripes) > 0
+		count := want.StripeCount == 0 || want.StripeCount == has.StripeCount || followsOSTs
 		return count && want.Extent == has.Extent && want.Pattern&^has.Pattern == 0 &&
 			(want.StripeSize == 0 || want.StripeSize == has.StripeSize) && want.StripeOffset < 0
 	})
@@ -208,7 +213,8 @@ func withMirrorsOf(template, file *layout.Layout) *layout.Layout {
 	t, named := template.Clone(), false
 	for i := range t.Components {
 		if c := &t.Components[i]; c.Pattern != layout.OnMDT && len(c.Mirrors) == 0 {
-			c.Mirrors, named = slices.Clone(mirrors), named || c.Pool != ""
+			c.Mirrors = slices.Clone(mirrors)
+			named = named || c.Pool != ""
 			for k := 0; named && k < len(mirrors); k++ {
 				c.Mirrors[k].Pool = ""
 			}

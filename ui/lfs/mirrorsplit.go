@@ -70,7 +70,8 @@ func (x *splitting) command(c *cobra.Command) *cobra.Command {
 // choose finds the mirror that the flags mean, 0 if there is none.
 func (x *splitting) choose(l *layout.Layout) uint16 {
 	for _, e := range byMirror(l).Components {
-		if id := mirrorID(&e); id != 0 && (id == x.mirror || e.ID == x.component || e.Pool != "" && e.Pool == poolOf(x.pool)) {
+		inPool := e.Pool != "" && e.Pool == poolOf(x.pool)
+		if id := mirrorID(&e); id != 0 && (id == x.mirror || e.ID == x.component || inPool) {
 			return id
 		}
 	}
@@ -120,7 +121,10 @@ func (f *mirroredFile) splitInto(path, name string, rest *layout.Layout) error {
 	}
 	defer to.Close()
 	var like, st unix.Stat_t
-	if err := again(func() error { return cmp.Or(unix.Fstat(f.fd, &like), unix.Fstat(int(to.Fd()), &st)) }); err != nil {
+	if err := again(func() error { return unix.Fstat(f.fd, &like) }); err != nil {
+		return err
+	}
+	if err := again(func() error { return unix.Fstat(int(to.Fd()), &st) }); err != nil {
 		return err
 	}
 	if st.Dev != like.Dev {

@@ -78,17 +78,21 @@ func byMirror(l *layout.Layout) *layout.Layout {
 
 func entryOf(c *layout.Component, m layout.Mirror) layout.Component {
 	e := *c
-	e.ID, e.Flags, e.Pool = entryID(m.ID, c.ID), c.Flags|m.Flags, cmp.Or(m.Pool, c.Pool)
+	e.ID = entryID(m.ID, c.ID)
+	e.Flags = c.Flags | m.Flags
+	e.Pool = cmp.Or(m.Pool, c.Pool)
 	e.Mirrors = []layout.Mirror{m}
 	if c.Coded() {
 		return e
 	}
-	e.Stripes, e.Copies = nil, nil
+	e.Stripes = nil
+	e.Copies = nil
 	for s := range c.Stripes {
 		inSync := false
 		for _, o := range c.CopiesOf(layout.StripeIndex(s)) {
 			if o.Mirror == m.ID {
-				e.Stripes, e.Copies = append(e.Stripes, o.Stripe), append(e.Copies, o)
+				e.Stripes = append(e.Stripes, o.Stripe)
+				e.Copies = append(e.Copies, o)
 				inSync = inSync || o.State == layout.InSync
 			}
 		}

@@ -71,7 +71,8 @@ func trashPlaceOf(name string) (trashPlace, error) {
 		if at < 0 {
 			return trashPlace{}, err
 		}
-		dir, rest = dir[:at], dir[at:]+rest
+		rest = dir[at:] + rest
+		dir = dir[:at]
 	}
 }
 
@@ -268,7 +269,8 @@ func (p trashPlace) restore(s *session, arg string, q virtual.TrashRequest) erro
 	if err != nil {
 		return err
 	}
-	q.Verb, q.TrashSelection = virtual.TrashRestore, plan.Selection
+	q.Verb = virtual.TrashRestore
+	q.TrashSelection = plan.Selection
 	r, err := p.ask(q)
 	if err != nil {
 		return err

@@ -113,7 +113,8 @@ func (e *explanation) sentences() []string {
 
 func (e *explanation) ofDirectory() []string {
 	if e.Attributes {
-		return []string{fmt.Sprintf("Its attributes, its listing and the names that it lacks (%d so far) are cached until another client changes it.", e.AbsentNames)}
+		return []string{fmt.Sprintf("Its attributes, its listing and the names that it lacks (%d so far) "+
+			"are cached until another client changes it.", e.AbsentNames)}
 	}
 	return []string{
 		"Another client is changing it, or has just done so. Until that ends, its times, its listing and absent names are asked of the MDS.",
@@ -137,7 +138,8 @@ func (e *explanation) ofWriters() (sentences []string) {
 		sentences = append(sentences, "It is being written by "+strings.Join(active, ", ")+".",
 			"Until the writing pauses for a second, its size is asked of the servers, and a new reader bypasses the page cache.")
 	case !e.Attributes:
-		sentences = append(sentences, "A new reader gets the page cache. Its attributes are asked of the MDS for now, since another client has just changed them.")
+		sentences = append(sentences, "A new reader gets the page cache. "+
+			"Its attributes are asked of the MDS for now, since another client has just changed them.")
 	default:
 		sentences = append(sentences, "Its attributes are cached, and a new reader gets the page cache.")
 	}

@@ -58,7 +58,7 @@ func (k *keyCommand) run(c *cobra.Command, verb string) error {
 	return err
 }
 
-// ask gives the order. With --wait it asks until no node is behind, and tells each new obstacle.
+// ask sends the request. With --wait it asks until no node is behind, and tells each new obstacle.
 func (k *keyCommand) ask(c *cobra.Command, verb string) (auth.Outcome, error) {
 	for told := ""; ; {
 		out, err := k.home.order(c.Context(), auth.Order{Verb: verb, Force: k.force})

@@ -42,7 +42,7 @@ const askAgain = time.Second
 // maintainer is one run of strake maintenance.
 type maintainer struct {
 	home         *home
-	order        maintenance.Order
+	request      maintenance.Order
 	wait, asJSON bool
 }
 
@@ -51,7 +51,7 @@ func NewMaintenanceCommand() *cobra.Command {
 	m := &maintainer{home: new(home)}
 	verb := func(use, short, long string, run func(*cobra.Command) error) *cobra.Command {
 		c := &cobra.Command{Use: use, Short: short, Long: long + hostHelp, Args: oneArg, RunE: func(c *cobra.Command, args []string) error {
-			m.order.Host = args[0]
+			m.request.Host = args[0]
 			return run(c)
 		}}
 		c.Flags().BoolVar(&m.asJSON, "json", false, "print the result as JSON")
@@ -60,11 +60,11 @@ func NewMaintenanceCommand() *cobra.Command {
 	check := verb("check HOST", "say whether a host can be stopped now", checkLong, m.check)
 	enter := verb("enter HOST", "prepare a host to be stopped", enterLong, m.enter)
 	enter.Flags().BoolVar(&m.wait, "wait", false, "wait until the host can be stopped")
-	enter.Flags().Var(units.NewDurationFlag(&m.order.For, maintenance.DefaultDuration), "for", "how long maintenance lasts at most")
-	enter.Flags().BoolVar(&m.order.Force, "force", false, "enter although applications will wait while the host is down")
+	enter.Flags().Var(units.NewDurationFlag(&m.request.For, maintenance.DefaultDuration), "for", "how long maintenance lasts at most")
+	enter.Flags().BoolVar(&m.request.Force, "force", false, "enter although applications will wait while the host is down")
 	leave := verb("leave HOST", "take a host back into service", leaveLong, m.leave)
 	leave.Flags().BoolVar(&m.wait, "wait", false, "wait until the host is back and all copies are in sync")
-	leave.Flags().BoolVar(&m.order.Restarted, "restarted", false, "as --wait, and wait until its servers have been restarted since enter")
+	leave.Flags().BoolVar(&m.request.Restarted, "restarted", false, "as --wait, and wait until its servers have been restarted since enter")
 	show := &cobra.Command{Use: "status", Short: "show which host is in maintenance", Args: cobra.NoArgs, RunE: m.status}
 	show.Flags().BoolVar(&m.asJSON, "json", false, "print the result as JSON")
 	return group("maintenance", "stop and restart hosts without stopping jobs", m.home, check, enter, leave, show)
@@ -90,8 +90,8 @@ func (m *maintainer) check(c *cobra.Command) error {
 }
 
 func (m *maintainer) enter(c *cobra.Command) error {
-	if m.order.For < time.Second || m.order.For > maintenance.MaxDuration {
-		return usage{fmt.Errorf("--for: %v; want from a second to seven days", m.order.For)}
+	if m.request.For < time.Second || m.request.For > maintenance.MaxDuration {
+		return usage{fmt.Errorf("--for: %v; want from a second to seven days", m.request.For)}
 	}
 	v, err := m.ask(c, maintenance.Enter)
 	if err != nil {
@@ -105,7 +105,7 @@ func (m *maintainer) enter(c *cobra.Command) error {
 
 func (m *maintainer) leave(c *cobra.Command) error {
 	said := " is in service"
-	m.wait = m.wait || m.order.Restarted
+	m.wait = m.wait || m.request.Restarted
 	if m.wait {
 		if _, err := m.ask(c, maintenance.Returned); err != nil {
 			return err
@@ -123,11 +123,11 @@ func (m *maintainer) leave(c *cobra.Command) error {
 	return m.report(c, &v, v.Host.String()+said)
 }
 
-// ask gives the order with a verb. With --wait it asks until there is no obstacle, and tells each new one. A change of leader is one.
+// ask sends the request with a verb. With --wait it asks until there is no obstacle, and tells each new one. A change of leader is one.
 func (m *maintainer) ask(c *cobra.Command, verb maintenance.Verb) (maintenance.Verdict, error) {
-	m.order.Verb = verb
+	m.request.Verb = verb
 	for told := ""; ; {
-		r, err := m.home.manage(c.Context(), manage.Request{Verb: manage.Maintain, Maintenance: m.order})
+		r, err := m.home.manage(c.Context(), manage.Request{Verb: manage.Maintain, Maintenance: m.request})
 		obstacles := r.Verdict.Obstacles
 		if status.Of(err) == status.Again {
 			obstacles = []string{err.Error()}

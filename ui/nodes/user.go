@@ -19,7 +19,9 @@ printed once. A program such as Prometheus sends it as "Authorization: Bearer TO
 
 // NewUserCommand returns strake user.
 func NewUserCommand() *cobra.Command {
-	h, role, withToken := new(home), "", false
+	h := new(home)
+	role := ""
+	withToken := false
 	add := &cobra.Command{
 		Use: "add NAME --role viewer|admin", Short: "make an account", Long: userAddLong, Args: oneArg,
 		Example: "  strake user add alice --role admin\n  strake user add prometheus --role viewer --token > token",

@@ -69,7 +69,8 @@ func ChooseReplicas(procs []*Process) {
 	for i, p := range replicas {
 		p.Scope = WithLeader
 		if slices.ContainsFunc(replicas[:i], p.belongsWith) {
-			p.Scope, p.MGS = WithoutLeader, false
+			p.Scope = WithoutLeader
+			p.MGS = false
 		}
 	}
 }
@@ -89,7 +90,8 @@ func (p *Process) rank() int {
 
 // belongsWith reports whether two replicas are of one group. File systems may share a name, but not the address of a member.
 func (p *Process) belongsWith(q *Process) bool {
-	if p.FSName != q.FSName || p.Group.Alone() && q.Group.Alone() {
+	bothAlone := p.Group.Alone() && q.Group.Alone()
+	if p.FSName != q.FSName || bothAlone {
 		return false
 	}
 	return p.rank() == 0 || slices.ContainsFunc(p.Group.Replicas, func(a membership.Replica) bool {

@@ -106,7 +106,7 @@ func serveRestart(c *net.UnixConn, hello Supervisor, restart func(context.Contex
 	_ = out.Encode(reply) // The peer may have gone.
 }
 
-// Supervisors lists those of this host that this user may talk to, and that answer.
+// Supervisors lists those of this host that this user may talk to, and that reply.
 func Supervisors() (list []Supervisor) {
 	for _, path := range socketsOf(Folders(), restartSuffix) {
 		s := Supervisor{path: path}

@@ -99,26 +99,26 @@ func (g group) Change(ctx context.Context, verb, node string) error {
 
 // registerGroup enters the metrics strake_replica_*.
 func (p *Process) registerGroup(n *server.Node) {
-	p.registerFigures("replica", "The MDT's group as this replica sees it.", func() []stats.Figure { return groupFigures(new(n.Replicas())) })
+	p.registerMetrics("replica", "The MDT's group as this replica sees it.", func() []stats.Figure { return groupMetrics(new(n.Replicas())) })
 }
 
-// registerFigures enters the metrics strake_NAME_* about the MDT, and the parameter NAME.metrics.
-func (p *Process) registerFigures(name, help string, figures func() []stats.Figure) {
+// registerMetrics enters the metrics strake_NAME_* about the MDT, and the parameter NAME.metrics.
+func (p *Process) registerMetrics(name, help string, collect func() []stats.Figure) {
 	p.stats.TextFigures(name+".metrics", help, func() string {
 		var lines []string
-		for _, f := range figures() {
+		for _, f := range collect() {
 			for _, l := range f.Labels {
 				f.Name += "." + l.Value
 			}
 			lines = append(lines, f.Name+": "+strconv.FormatFloat(f.Value, 'f', -1, 64))
 		}
 		return strings.Join(lines, "\n")
-	}, figures, stats.Metric("strake_"+name), stats.Label{Name: "target", Value: p.mdtName()})
+	}, collect, stats.Metric("strake_"+name), stats.Label{Name: "target", Value: p.mdtName()})
 }
 
 func (p *Process) mdtName() string { return admin.RootMDT(p.cfg.FSName) }
 
-func groupFigures(g *membership.Status) []stats.Figure {
+func groupMetrics(g *membership.Status) []stats.Figure {
 	if g.Removed {
 		return nil
 	}

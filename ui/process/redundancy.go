@@ -10,17 +10,17 @@ import (
 
 // registerRedundancy enters the metrics strake_redundancy_*, which only the process that serves the MDT has.
 func (p *Process) registerRedundancy(n *server.Node) {
-	p.registerFigures("redundancy", "The copies of file data, and the rebuild of missing ones.", func() []stats.Figure {
+	p.registerMetrics("redundancy", "The copies of file data, and the rebuild of missing ones.", func() []stats.Figure {
 		if !n.HasMDT() {
 			return nil
 		}
 		s := n.Redundancy()
 		// The number of hosts matters only while no file has objects, and the failure domains stand in for it.
-		return redundancyFigures(&s, redundancy.Tolerate(&s, new(n.Replicas()), s.FailureDomains).Margin)
+		return redundancyMetrics(&s, redundancy.Tolerate(&s, new(n.Replicas()), s.FailureDomains).Margin)
 	})
 }
 
-func redundancyFigures(s *redundancy.Status, m redundancy.Margin) []stats.Figure {
+func redundancyMetrics(s *redundancy.Status, m redundancy.Margin) []stats.Figure {
 	all := []stats.Figure{
 		{Name: "default_copies", Value: float64(s.DefaultCopies)},
 		{Name: "failure_domains", Value: float64(s.FailureDomains)},
@@ -31,7 +31,7 @@ func redundancyFigures(s *redundancy.Status, m redundancy.Margin) []stats.Figure
 		{Name: "rebuild_left_files", Value: float64(s.FilesLeft)},
 		{Name: "rebuild_left_bytes", Value: float64(s.BytesLeft)},
 	}
-	all = append(all, codingFigures(&s.Coding)...)
+	all = append(all, codingMetrics(&s.Coding)...)
 	if !s.Counted {
 		return all
 	}
@@ -41,8 +41,8 @@ func redundancyFigures(s *redundancy.Status, m redundancy.Margin) []stats.Figure
 	return append(all, stats.Figure{Name: "tolerated_disks", Value: float64(m.Disks)}, stats.Figure{Name: "tolerated_servers", Value: float64(m.Servers)})
 }
 
-// codingFigures are there while erasure coding is in use.
-func codingFigures(c *redundancy.Coding) []stats.Figure {
+// codingMetrics are there while erasure coding is in use.
+func codingMetrics(c *redundancy.Coding) []stats.Figure {
 	if !c.InUse() {
 		return nil
 	}

@@ -218,8 +218,8 @@ const (
 	// firstPatience is how long running calls have to end in the first attempts. It doubles with every third, up to lastPatience.
 	firstPatience = 250 * time.Millisecond
 	lastPatience  = 2 * time.Second
-	// settleShare is how many times as long a whole attempt may take.
-	settleShare = 6
+	// attemptFactor is how many times as long a whole attempt may take.
+	attemptFactor = 6
 	// disconnectTime bounds the disconnects.
 	disconnectTime = 2 * time.Second
 )
@@ -277,7 +277,7 @@ func (p *Process) freeze(ctx context.Context) (frozen time.Time, err error) {
 }
 
 func (p *Process) tryFreeze(ctx context.Context, patience time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, settleShare*patience)
+	ctx, cancel := context.WithTimeout(ctx, attemptFactor*patience)
 	defer cancel()
 	errs := make([]error, len(p.mounts))
 	var freezes sync.WaitGroup

@@ -180,7 +180,8 @@ func (l *Ledger) noteTimes(o *Observation, findings []admin.Finding) {
 			lastSeen[k] = orElse(l.lastSeen[k], o.Now)
 		}
 	}
-	l.firstSeen, l.lastSeen = firstSeen, lastSeen
+	l.firstSeen = firstSeen
+	l.lastSeen = lastSeen
 }
 
 func orElse(t, ifZero time.Time) time.Time {

@@ -138,7 +138,8 @@ func (w *Watcher) load() {
 		s.err = context.DeadlineExceeded
 	}
 	if s.err == nil {
-		w.loaded, w.saved = true, s.text
+		w.loaded = true
+		w.saved = s.text
 		s.err = w.adopt(s.text)
 	}
 	if s.err != nil {
@@ -180,7 +181,8 @@ func (w *Watcher) save(ctx context.Context) bool {
 	case err = <-done:
 		w.saving = nil
 	case <-limited.Done():
-		w.saving, err = done, limited.Err()
+		w.saving = done
+		err = limited.Err()
 	}
 	w.saved = text
 	if err != nil {

@@ -70,10 +70,17 @@ func (u *unpacker) dir(e *treeEntry, path string) error {
 			return err
 		}
 	}
-	return named("set the attributes of", path, cmp.Or(
-		unix.UtimesNanoAt(u.top, path, u.times[:], unix.AT_SYMLINK_NOFOLLOW),
-		unix.Fchownat(u.top, path, u.uid, u.gid, unix.AT_SYMLINK_NOFOLLOW),
-		unix.Fchmodat(u.top, path, 0o755, 0)))
+	return named("set the attributes of", path, u.setDirAttributes(path))
+}
+
+func (u *unpacker) setDirAttributes(path string) error {
+	if err := unix.UtimesNanoAt(u.top, path, u.times[:], unix.AT_SYMLINK_NOFOLLOW); err != nil {
+		return err
+	}
+	if err := unix.Fchownat(u.top, path, u.uid, u.gid, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+		return err
+	}
+	return unix.Fchmodat(u.top, path, 0o755, 0)
 }
 
 func (u *unpacker) file(content []byte, path string) error {
@@ -84,9 +91,20 @@ func (u *unpacker) file(content []byte, path string) error {
 	for offset := 0; offset < len(content) && err == nil; {
 		size := min(len(content)-offset, tarRecordBytes-u.archiveOffset%tarRecordBytes)
 		err = transfer(unix.Pwrite, fd, content[offset:][:size], int64(offset))
-		offset, u.archiveOffset = offset+size, u.archiveOffset+size
+		offset += size
+		u.archiveOffset += size
 	}
-	return cmp.Or(err, futimens(fd, &u.times), unix.Fchown(fd, u.uid, u.gid), unix.Fchmod(fd, 0o644), unix.Close(fd))
+	if err == nil {
+		err = futimens(fd, &u.times)
+	}
+	if err == nil {
+		err = unix.Fchown(fd, u.uid, u.gid)
+	}
+	if err == nil {
+		err = unix.Fchmod(fd, 0o644)
+	}
+	closeErr := unix.Close(fd)
+	return cmp.Or(err, closeErr)
 }
 
 // futimens is futimens(3). unix.Futimes would look up a path in /proc.
@@ -109,7 +127,8 @@ func (t Tree) Read(ctx context.Context, dir string) (Rate, error) {
 		argsBytes := 0
 		cat := func() error {
 			err := p.repeat(int64(len(batch)), func(i int64) error { return readWhole(batch[i].path, p.buf, batch[i].content) })
-			batch, argsBytes = batch[:0], 0
+			batch = batch[:0]
+			argsBytes = 0
 			return err
 		}
 		err := p.walk(fd, dir, t.root, func(_ int, path string, e *treeEntry) error {
@@ -186,7 +205,12 @@ func withDirAt(parent int, name, path string, use func(fd int) error) error {
 	if err != nil {
 		return named("open", path, err)
 	}
-	return cmp.Or(named("stat", path, unix.Fstat(fd, new(unix.Stat_t))), use(fd), named("close", path, unix.Close(fd)))
+	err = named("stat", path, unix.Fstat(fd, new(unix.Stat_t)))
+	if err == nil {
+		err = use(fd)
+	}
+	closeErr := named("close", path, unix.Close(fd))
+	return cmp.Or(err, closeErr)
 }
 
 // list returns the children of dir, which is open as fd, in the order in which the file system lists them.

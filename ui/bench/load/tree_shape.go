@@ -32,7 +32,8 @@ func (e *treeEntry) isDir() bool { return e.byName != nil }
 func (e *treeEntry) add(child *treeEntry, random *rand.Rand) {
 	last := len(e.children)
 	child.name = fmt.Sprintf("%08x_%d", random.Uint32(), last)
-	e.children, e.byName[child.name] = append(e.children, child), child
+	e.children = append(e.children, child)
+	e.byName[child.name] = child
 	at := random.IntN(last + 1)
 	e.children[at], e.children[last] = e.children[last], e.children[at]
 }
@@ -91,7 +92,8 @@ func treeDirs(count int, random *rand.Rand) []*treeEntry {
 		depth = min(depth, len(byDepth)-1)
 		dir, parents := &treeEntry{byName: map[string]*treeEntry{}}, byDepth[depth]
 		parents[random.IntN(len(parents))].add(dir, random)
-		dirs, byDepth[depth+1] = append(dirs, dir), append(byDepth[depth+1], dir)
+		dirs = append(dirs, dir)
+		byDepth[depth+1] = append(byDepth[depth+1], dir)
 	}
 	return dirs
 }

@@ -230,7 +230,8 @@ func (m *Manager) serve(ctx context.Context, q Request) (Reply, error) {
 // change applies a request, and describes it for the audit.
 func (s *settings) change(q *Request) (subject, title string, err error) {
 	a, d := q.Account, q.Destination
-	switch subject = "account " + a.Name; q.Verb {
+	subject = "account " + a.Name
+	switch q.Verb {
 	case AddAccount:
 		s.Accounts, err = s.Accounts.Add(a)
 		return subject, fmt.Sprintf("was added with role %s", a.Role), err

@@ -34,7 +34,8 @@ func (c *Cache) Names(ctx context.Context, kind virtual.QuotaKind, ids []uint32)
 	var missing []uint32
 	c.mu.Lock()
 	if time.Since(c.since) > cacheTime || len(c.names) > cacheMax {
-		c.names, c.since = map[owner]string{}, time.Now()
+		c.names = map[owner]string{}
+		c.since = time.Now()
 	}
 	for _, id := range ids {
 		name, known := c.names[owner{kind, id}]
@@ -53,7 +54,8 @@ func (c *Cache) Names(ctx context.Context, kind virtual.QuotaKind, ids []uint32)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, id := range missing {
-		names[id], c.names[owner{kind, id}] = found[id], found[id]
+		names[id] = found[id]
+		c.names[owner{kind, id}] = found[id]
 	}
 	return names
 }

@@ -17,7 +17,7 @@ import (
 // projidFile names projects, each line NAME:NUMBER (projid(5)).
 const projidFile = "/etc/projid"
 
-// lookupTime bounds what the machine's directory services have for an answer.
+// lookupTime bounds what the machine's directory services have for a reply.
 const lookupTime = 15 * time.Second
 
 // getent asks the machine's databases of names, whichever services they come from. It gives the lines found, by their fields; false where

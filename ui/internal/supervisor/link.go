@@ -124,10 +124,10 @@ func (l *Link) SetNote(note []byte) { _ = l.channel.send(&message{Kind: kindNote
 // Notify has the supervisor call Options.Notify.
 func (l *Link) Notify(text string) { _ = l.channel.send(&message{Kind: kindNotify, Text: text}) }
 
-// Refuse answers a request to leave: this worker goes on.
+// Refuse replies to a request to leave: this worker goes on.
 func (l *Link) Refuse(why error) { _ = l.channel.send(&message{Kind: kindRefused, Text: why.Error()}) }
 
-// Left answers a request to leave with the state. Applications have been waiting since frozen. After an error the supervisor sees a crash.
+// Left replies to a request to leave with the state. Applications have been waiting since frozen. After an error the supervisor sees a crash.
 func (l *Link) Left(state any, frozen time.Time) error {
 	fd, err := unix.MemfdCreate("strake-state", unix.MFD_CLOEXEC)
 	if err != nil {

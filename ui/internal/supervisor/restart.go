@@ -78,7 +78,8 @@ func (s *supervisor) restart(binary string) (Restarted, error) {
 		return done, err
 	}
 	s.binary = binary
-	done.To, done.Pause = s.version, left.Pause+time.Since(began)
+	done.To = s.version
+	done.Pause = left.Pause + time.Since(began)
 	s.o.Log.Info("the client is restarted", "from", done.From, "to", done.To, "pause", done.Pause.Round(time.Millisecond).String())
 	return done, nil
 }

@@ -54,7 +54,7 @@ type supervisor struct {
 	requests chan request
 	// current serves, or is going to.
 	current *worker
-	// dismissed says that it still owes the answer to a request to leave.
+	// dismissed says that it still owes the reply to a request to leave.
 	dismissed bool
 	// binary is the path that a restart takes by default. running is the program of the last worker that was up, which an upgrade may have unlinked.
 	binary  string
@@ -79,7 +79,8 @@ func Run(o Options) (status int, err error) {
 		return 0, fmt.Errorf("%w: %w", ErrNoWorker, err)
 	}
 	if m := s.await(s.current, nil, kindUp); m != nil {
-		s.mounts, s.descriptors = m.Mounts, m.descriptors
+		s.mounts = m.Mounts
+		s.descriptors = m.descriptors
 		s.recordUp(m)
 		s.o.Up(s.mounts, func() []string { return liveDevices(m.Mounts, m.descriptors) }, s.ask)
 	}
@@ -112,7 +113,8 @@ func ownPath() string {
 
 // recordUp follows the current worker's up.
 func (s *supervisor) recordUp(m *message) {
-	s.version, s.note = m.Text, m.Note
+	s.version = m.Text
+	s.note = m.Note
 	if program, err := os.Open(fmt.Sprintf("/proc/%d/exe", s.current.cmd.Process.Pid)); err == nil {
 		_ = s.running.Close() // It is nil at first.
 		s.running = program
@@ -218,7 +220,8 @@ func (s *supervisor) stopOverdue() func() bool {
 
 // succeed makes a successor the current worker, and gives it the signals that its predecessor has not followed.
 func (s *supervisor) succeed(w *worker) {
-	s.current, s.dismissed = w, false
+	s.current = w
+	s.dismissed = false
 	for _, sig := range s.stops {
 		w.signal(sig)
 	}
