@@ -153,13 +153,13 @@ func (c *compaction) slice(t store.Table, first []byte) (next []byte, err error)
 	defer c.d.readers.give(r)
 	table := &r.tables[t]
 	c.copy.fill = fillAscending
-	if _, err := c.copy.bucket(table.name); err != nil {
+	if _, err := c.copy.bucket(table.Name); err != nil {
 		return nil, err
 	}
 	var s stored
 	size := 0
 	for err = s.start(c.d, r, t, span{from: first}); err == nil && s.key != nil && size < compactSlice; err = s.step() {
-		if err := c.copy.set(table.name, s.key, s.value, table.lost); err != nil {
+		if err := c.copy.set(table.Name, s.key, s.value, table.lost); err != nil {
 			return nil, err
 		}
 		size += len(s.key) + len(s.value)
@@ -197,7 +197,7 @@ func (c *compaction) follow() (int, error) {
 	for _, end := in.in.Peek(1); end == nil; _, end = in.in.Peek(1) {
 		r, err := in.next()
 		if err == nil {
-			err = c.copy.set(tables[r.table].name, r.key, r.putValue(), tables[r.table].lost)
+			err = c.copy.set(tables[r.table].Name, r.key, r.putValue(), tables[r.table].lost)
 		}
 		if err != nil {
 			return 0, err
@@ -219,7 +219,7 @@ func (c *compaction) replace() error {
 		return err
 	}
 	s, b := d.readers.current.Load(), c.copy
-	err := b.finish(&s.records, s.meta.txid)
+	err := b.finish(&s.records, s.meta.TxID)
 	if err != nil {
 		return err
 	}

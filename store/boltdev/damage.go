@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 )
 
 // damages is a list of damage. The methods that take keys need the ranges of one table, merged.
@@ -18,11 +19,8 @@ type damages []store.Damage
 // maxDamages bounds a merged list. Beyond it neighbouring ranges are joined, which refuses more keys but never gives a wrong result.
 const maxDamages = 8192
 
-// below reports whether key lies below a range's end.
-func below(key, to []byte) bool { return to == nil || bytes.Compare(key, to) < 0 }
-
 func overlaps(d *store.Damage, keys span) bool {
-	return below(keys.from, d.To) && below(d.From, keys.to)
+	return boltfile.Below(keys.from, d.To) && boltfile.Below(d.From, keys.to)
 }
 
 // same reports whether two entries are about the same damage.
@@ -76,7 +74,7 @@ func (l damages) joined(pairs bool) damages {
 		n := len(out) - 1
 		if n < 0 || !same(&out[n], &d) && !(pairs && i%2 == 1 && out[n].Table == d.Table) {
 			out = append(out, d)
-		} else if out[n].To != nil && below(out[n].To, d.To) {
+		} else if out[n].To != nil && boltfile.Below(out[n].To, d.To) {
 			out[n].To = d.To
 		}
 	}
@@ -100,7 +98,7 @@ func (l damages) of(table string) damages {
 
 // from returns the ranges that end above key.
 func (l damages) from(key []byte) damages {
-	return l[sort.Search(len(l), func(i int) bool { return below(key, l[i].To) }):]
+	return l[sort.Search(len(l), func(i int) bool { return boltfile.Below(key, l[i].To) }):]
 }
 
 // covering returns the range that key lies in, or nil.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 )
 
 // The tables of a site: one with a journal, a deep one, one with overflow pages, one with deltas, and one that lies inline.
@@ -174,7 +175,7 @@ func (s *site) scan(d *Device, keys store.Range) {
 	}
 	complete := func(how string, upTo []byte) {
 		for k := range want {
-			if key := []byte(k); k >= string(keys.From) && below(key, keys.To) && below(key, upTo) && !got[k] && met.covering(key) == nil {
+			if key := []byte(k); k >= string(keys.From) && boltfile.Below(key, keys.To) && boltfile.Below(key, upTo) && !got[k] && met.covering(key) == nil {
 				s.Fatalf("%s of table %d from %.8s lacks %.8s; damage: %v", how, keys.Table, keys.From, k, met)
 			}
 		}
@@ -231,49 +232,49 @@ func (s *site) capture(before model) *image {
 	x, err := examineUnlocked(Options{Dir: s.dir, Specs: siteSpecs(), ReadOnly: true}.withDefaults())
 	s.must(err)
 	defer x.close()
-	im := &image{db: make([]byte, x.meta.pages*pageBytes), model: s.model.clone(), before: before, committed: x.committed, holds: map[int][]store.Range{}}
+	im := &image{db: make([]byte, x.meta.Pages*pageBytes), model: s.model.clone(), before: before, committed: x.committed, holds: map[int][]store.Range{}}
 	_, err = x.file.ReadAt(im.db, 0)
 	s.must(err)
 	im.copy, err = os.ReadFile(s.path(copyName))
 	s.must(err)
 	for t := range x.tables {
-		for _, tr := range []*tree{&x.tables[t].tree, x.bucket(journalOf(x.tables[t].table))} {
-			if tr.rootID() != 0 {
-				s.index(im, tr, store.Table(t), tr.rootID())
+		for _, tr := range []*boltfile.Tree{&x.tables[t].Tree, x.bucket(journalOf(x.tables[t].table))} {
+			if tr.RootID() != 0 {
+				s.index(im, tr, store.Table(t), tr.RootID())
 			}
 		}
 	}
 	for i := range 400 {
-		im.headers = append(im.headers, i%2*pageBytes+i%80, int(x.meta.root)*pageBytes+i, int(x.meta.freelist)*pageBytes+i/4)
+		im.headers = append(im.headers, i%2*pageBytes+i%80, int(x.meta.Root)*pageBytes+i, int(x.meta.Freelist)*pageBytes+i/4)
 	}
 	return im
 }
 
-func (s *site) index(im *image, tr *tree, t store.Table, id uint64) {
-	p, err := tr.pages.load(id)
+func (s *site) index(im *image, tr *boltfile.Tree, t store.Table, id uint64) {
+	p, err := tr.Pages.Load(id)
 	s.must(err)
-	shape := elementAt(min(p.count(), 2))
-	if !p.leaf() {
-		_, _, shape = p.extent(min(p.count()-1, 1))
-		shape = min(shape, elementAt(p.count())+40)
+	shape := boltfile.ElementAt(min(p.Count(), 2))
+	if !p.Leaf() {
+		_, _, shape = p.Extent(min(p.Count()-1, 1))
+		shape = min(shape, boltfile.ElementAt(p.Count())+40)
 	}
 	for i := range shape {
 		im.headers = append(im.headers, int(id)*pageBytes+i)
 	}
-	for i := range p.count() {
-		if !p.leaf() {
-			s.index(im, tr, t, p.child(i))
+	for i := range p.Count() {
+		if !p.Leaf() {
+			s.index(im, tr, t, p.Child(i))
 			continue
 		}
-		for n := range int(p.span()) {
-			key := p.key(i)
-			if tr.name[0] == 'j' {
+		for n := range int(p.Span()) {
+			key := p.Key(i)
+			if tr.Name[0] == 'j' {
 				key = nil
 			}
 			im.holds[int(id)+n] = append(im.holds[int(id)+n], store.Range{Table: t, From: key})
 		}
 	}
-	if tr.name[0] == 'j' {
+	if tr.Name[0] == 'j' {
 		im.holds[int(id)] = append(im.holds[int(id)], store.Range{Table: t})
 	}
 }
@@ -287,7 +288,7 @@ func (s *site) images() (killed, closed *image) {
 		s.change(d, every)
 		s.commit(d)
 	}
-	if st := d.readers.current.Load(); len(st.tables[namesTable].backlog) == 0 || st.tables[deepTable].height() < 2 || st.tables[tinyTable].rootID() != 0 {
+	if st := d.readers.current.Load(); len(st.tables[namesTable].backlog) == 0 || st.tables[deepTable].Height() < 2 || st.tables[tinyTable].RootID() != 0 {
 		s.Fatal("the database lacks a journal, a deep tree or an inline bucket")
 	}
 	killed = s.capture(before)
@@ -448,18 +449,18 @@ func TestRandomDamage(t *testing.T) {
 }
 
 // pointers returns the offsets of the pointers to a tree's pages: in the root page, and in its branches.
-func pointers(x *examined, tr *tree) (offsets []int) {
-	header := slices.Concat([]byte(tr.name), tr.header)
-	for id := range x.meta.pages {
-		p, err := x.pages.load(id)
+func pointers(x *examined, tr *boltfile.Tree) (offsets []int) {
+	header := slices.Concat([]byte(tr.Name), tr.Header)
+	for id := range x.meta.Pages {
+		p, err := x.pages.Load(id)
 		if err != nil {
 			continue
 		}
 		if at := bytes.Index(p, header); at >= 0 {
-			offsets = append(offsets, int(id)*pageBytes+at+len(tr.name))
+			offsets = append(offsets, int(id)*pageBytes+at+len(tr.Name))
 		}
-		for i := 0; !p.leaf() && len(p.key(0)) == shapes[deepTable].keyBytes && i < p.count(); i++ {
-			offsets = append(offsets, int(id)*pageBytes+elementAt(i)+8)
+		for i := 0; !p.Leaf() && len(p.Key(0)) == shapes[deepTable].keyBytes && i < p.Count(); i++ {
+			offsets = append(offsets, int(id)*pageBytes+boltfile.ElementAt(i)+8)
 		}
 	}
 	return offsets
@@ -474,19 +475,19 @@ func TestPointersToPlausiblePages(t *testing.T) {
 	x, err := examineUnlocked(s.options(true).withDefaults())
 	s.must(err)
 	defer x.close()
-	all, tried := &pager{mapped: im.db, count: x.meta.pages}, 0
-	for n, at := range pointers(x, &x.tables[deepTable].tree) {
-		right, err := all.load(binary.LittleEndian.Uint64(im.db[at:]))
+	all, tried := &boltfile.Pager{Mapped: im.db, Count: x.meta.Pages}, 0
+	for n, at := range pointers(x, &x.tables[deepTable].Tree) {
+		right, err := all.Load(binary.LittleEndian.Uint64(im.db[at:]))
 		s.must(err)
-		for id := range x.meta.pages {
-			if p, err := all.load(id); err != nil || id == right.id() || !p.beginsWith(right.key(0)) {
+		for id := range x.meta.Pages {
+			if p, err := all.Load(id); err != nil || id == right.ID() || !p.BeginsWith(right.Key(0)) {
 				continue
 			}
 			if tried++; testing.Short() && tried%100 != 1 {
 				continue
 			}
 			for _, copy := range [][]byte{im.copy, im.copy[:lastCommitOffset]} {
-				t.Logf("pointer %d leads to page %d, not %d; meta.copy has %d bytes", n, id, right.id(), len(copy))
+				t.Logf("pointer %d leads to page %d, not %d; meta.copy has %d bytes", n, id, right.ID(), len(copy))
 				damaged, db := *im, bytes.Clone(im.db)
 				damaged.copy = copy
 				binary.LittleEndian.PutUint64(db[at:], id)
@@ -514,26 +515,26 @@ func FuzzPages(f *testing.F) {
 			binary.LittleEndian.PutUint64(file[(2+i)*pageBytes:], uint64(2+i))
 			copy(file[(2+i)*pageBytes+8:][:pageBytes-8], content)
 		}
-		pages := &pager{mapped: file, file: bytes.NewReader(file), count: 6}
-		_, pages.free, _ = pages.readFreelist(meta{freelist: 4, pages: 6})
-		_, _, _ = readCatalog(pages, 2)
+		pages := &boltfile.Pager{Mapped: file, File: bytes.NewReader(file), Count: 6}
+		_, pages.Free, _ = pages.ReadFreelist(boltfile.Meta{Freelist: 4, Pages: 6})
+		_, _, _ = boltfile.ReadCatalog(pages, 2)
 		decodeCopy(a)
-		catalog(a).tables()
-		for _, header := range [][]byte{{2, 15: 0}, append(make([]byte, bucketHeaderBytes+8), b...)} {
-			tr := &tree{pages: pages, name: "t/x", summed: summed, header: header}
+		boltfile.Catalog(a).Tables()
+		for _, header := range [][]byte{{2, 15: 0}, append(make([]byte, boltfile.BucketHeaderBytes+8), b...)} {
+			tr := &boltfile.Tree{Pages: pages, Name: "t/x", Summed: summed, Header: header}
 			var last []byte
-			w := walker{record: func(k, _ []byte) bool {
+			w := boltfile.Walker{Record: func(k, _ []byte) bool {
 				if bytes.Compare(last, k) >= 0 {
 					t.Fatalf("the walker gives %x after %x", k, last)
 				}
 				last = k
 				return true
 			}}
-			if _, _, err := readRuns(tr, &new(journalMemory).pieces); err != nil || w.walk(tr, key) != nil {
+			if _, _, err := readRuns(tr, &new(journalMemory).pieces); err != nil || w.Walk(tr, key) != nil {
 				t.Fatal("the walker fails")
 			}
-			c := cursor{tree: tr}
-			for k, _, ok := c.seek(key); ok && k != nil; k, _, ok = c.next() {
+			c := boltfile.Cursor{Tree: tr}
+			for k, _, ok := c.Seek(key); ok && k != nil; k, _, ok = c.Next() {
 				if bytes.Compare(k, key) < 0 {
 					t.Fatalf("a seek of %x gives %x", key, k)
 				}

@@ -26,7 +26,7 @@
 //	  O/<group>/d<id mod 32>/<id>     objects, 0600; group and id in decimal
 //
 // The database, formats 1 to 4 (version.go). Numbers are 8 bytes, big-endian. Every value but the format ends with a checksum
-// (checksum.go), or in a database of an older format none does, until a compaction in the background has added them:
+// (boltfile.SumBytes), or in a database of an older format none does, until a compaction in the background has added them:
 //
 //	bucket "device"     "format"     format version
 //	                    "starts"     start count: written before the first transno of a start is given
@@ -90,9 +90,9 @@
 // transno it was committed with, and layers up to it do not count. A step newer than the transno loaded is passed over
 // while its transaction is being published, so a transaction appears whole.
 //
-// Readers use bbolt's map, but not its code (cursor.go). The commit that replaces a state opens a read transaction for it, which keeps
+// Readers use bbolt's map, but not its code (package boltfile). The commit that replaces a state opens a read transaction for it, which keeps
 // its pages until its last user has gone. The map is far larger than the file, and is replaced beside the readers (remap.go), so no writer waits for them.
-// A page that was not used lately is populated before it is read, so that a wait for the disk is in a system call (resident.go).
+// A page that was not used lately is populated before it is read, so that a wait for the disk is in a system call (boltfile.Pager).
 //
 // Invariant: a reader that begins after a transaction was published sees it, in a layer or in the database.
 //
@@ -110,7 +110,7 @@
 // # Damage
 //
 // A cursor proves what it returns: a record by its checksum, an absence by the checksums of both neighbours. Where it cannot, a walker
-// (walk.go) finds the damaged range. The read fails with that; the device goes on.
+// (boltfile.Walker) finds the damaged range. The read fails with that; the device goes on.
 //
 // Before a commit lets bbolt rewrite a page, a guard checks it (guard.go). A record that fails its checksum in a sound leaf is removed, and
 // its range is added to the lost ones in the same transaction. For anything worse the commit waits for a rebuild (rebuild.go), which also takes

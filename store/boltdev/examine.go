@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 )
 
 // examined is a stopped target's database, read without bbolt.
@@ -20,7 +21,7 @@ type examined struct {
 	o     Options
 	file  *os.File // nil if it is missing
 	size  int64
-	metas metaPages
+	metas boltfile.MetaPages
 	copy  copied
 	// vouched says that meta.copy describes this very commit.
 	vouched bool
@@ -72,7 +73,7 @@ func openFiles(o Options) (_ *examined, err error) {
 		return nil, err
 	}
 	x.size = info.Size()
-	if x.metas, err = readMetas(x.pager()); err != nil {
+	if x.metas, err = boltfile.ReadMetas(x.pager()); err != nil {
 		x.close()
 		return nil, err
 	}
@@ -85,7 +86,9 @@ func (x *examined) close() {
 	}
 }
 
-func (x *examined) pager() *pager { return &pager{file: x.file, count: uint64(x.size / pageBytes)} }
+func (x *examined) pager() *boltfile.Pager {
+	return &boltfile.Pager{File: x.file, Count: uint64(x.size / pageBytes)}
+}
 
 func (x *examined) notice(rebuild bool, format string, args ...any) {
 	x.found = append(x.found, store.Damage{Cause: fmt.Sprintf(format, args...)})
@@ -100,7 +103,7 @@ func (x *examined) examine() error {
 	if err := x.readTables(); err != nil || x.vouched {
 		return err
 	}
-	return x.survey(x.meta.pages > surveyPages)
+	return x.survey(x.meta.Pages > surveyPages)
 }
 
 // examineRecords is the part of examine that can refuse a database.
@@ -110,22 +113,22 @@ func (x *examined) examineRecords() error {
 		return fmt.Errorf("%w: %s is missing", ErrCorrupt, dbName)
 	case x.size < 2*pageBytes:
 		return fmt.Errorf("%w: %s is truncated to %d bytes", ErrCorrupt, dbName, x.size)
-	case len(x.metas.valid) == 0:
+	case len(x.metas.Valid) == 0:
 		return fmt.Errorf("%w: %s has no valid meta page", ErrCorrupt, dbName)
 	}
-	m := x.metas.valid[0]
-	if err := m.check(dbName, uint64(x.size)); err != nil {
-		if !x.o.ReadOnly || m.check(dbName, m.pages*pageBytes) != nil {
+	m := x.metas.Valid[0]
+	if err := checkMeta(m, dbName, uint64(x.size)); err != nil {
+		if !x.o.ReadOnly || checkMeta(m, dbName, m.Pages*pageBytes) != nil {
 			return err
 		}
-		x.notice(true, "%s is truncated to %d bytes, its pages need %d", dbName, x.size, m.pages*pageBytes)
+		x.notice(true, "%s is truncated to %d bytes, its pages need %d", dbName, x.size, m.Pages*pageBytes)
 	}
-	if err := x.useCommit(m); isFlaw(err) {
+	if err := x.useCommit(m); boltfile.IsFlaw(err) {
 		return fmt.Errorf("%w: the root page of %s %w", ErrCorrupt, dbName, err)
 	} else if err != nil {
 		return err
 	}
-	if !x.catalog.ours() && !x.copy.exists {
+	if !hasDeviceBuckets(x.catalog) && !x.copy.exists {
 		return fmt.Errorf("%w: %s is no database of strake", ErrForeign, dbName)
 	}
 	device, label, err := x.readRecords()
@@ -139,28 +142,28 @@ func (x *examined) examineRecords() error {
 }
 
 // useCommit reads the list of free pages and the catalog of a commit. It returns a flaw if buckets may be missing from the catalog.
-func (x *examined) useCommit(m meta) error {
+func (x *examined) useCommit(m boltfile.Meta) error {
 	last := x.copy.last
 	x.meta, x.pages, x.vouched = m, x.pager(), last != nil && last.meta == m
-	x.pages.count = min(x.pages.count, m.pages)
+	x.pages.Count = min(x.pages.Count, m.Pages)
 	var err error
-	if x.catalog, _, err = readCatalog(x.pages, m.root); err == nil && x.vouched && x.contradicts(last.catalog) {
+	if x.catalog, _, err = boltfile.ReadCatalog(x.pages, m.Root); err == nil && x.vouched && x.contradicts(last.catalog) {
 		x.vouched = false
 	}
-	x.freePages, x.pages.free, err = x.pages.readFreelist(m)
-	if err == nil && x.vouched && checksum(x.freePages) != last.freeSum {
-		x.freePages, x.pages.free, err = nil, nil, flaw("fails its checksum")
+	x.freePages, x.pages.Free, err = x.pages.ReadFreelist(m)
+	if err == nil && x.vouched && boltfile.Checksum(x.freePages) != last.freeSum {
+		x.freePages, x.pages.Free, err = nil, nil, boltfile.Flaw("fails its checksum")
 	}
-	if isFlaw(err) {
+	if boltfile.IsFlaw(err) {
 		x.notice(true, "the list of free pages of %s %v", dbName, err)
 		if x.vouched && last.freePages != nil {
-			x.freePages, x.pages.free, _ = parseFreelist(last.freePages, m)
+			x.freePages, x.pages.Free, _ = boltfile.ParseFreelist(last.freePages, m)
 		}
 	} else if err != nil {
 		return err
 	}
-	x.catalog, _, err = readCatalog(x.pages, m.root)
-	if x.vouched && (isFlaw(err) || err == nil && !bytes.Equal(x.catalog, last.catalog)) {
+	x.catalog, _, err = boltfile.ReadCatalog(x.pages, m.Root)
+	if x.vouched && (boltfile.IsFlaw(err) || err == nil && !bytes.Equal(x.catalog, last.catalog)) {
 		x.notice(true, "the root page of %s is damaged; %s has a good copy", dbName, copyName)
 		x.catalog, err = last.catalog, nil
 	}
@@ -169,12 +172,12 @@ func (x *examined) useCommit(m meta) error {
 
 // contradicts reports whether the device's own records pass their checksums and are not those of a copy. The copy is then of another
 // database, which happens to have the same meta page.
-func (x *examined) contradicts(copy catalog) bool {
+func (x *examined) contradicts(copy boltfile.Catalog) bool {
 	return slices.ContainsFunc([]string{bucketDevice, bucketLabel}, func(name string) bool {
 		t := x.bucket(name)
-		t.summed = true
+		t.Summed = true
 		own, err := readBucket(t)
-		t.header = copy.header(name)
+		t.Header = copy.Header(name)
 		other, otherErr := readBucket(t)
 		delete(own.values, keyFormat)
 		delete(other.values, keyFormat)
@@ -242,17 +245,17 @@ func (x *examined) match() error {
 
 // judgeMetas decides whether commits are lost that somebody may have been told of.
 func (x *examined) judgeMetas() {
-	last, txid, bad := x.copy.last, x.meta.txid, &x.metas
+	last, txid, bad := x.copy.last, x.meta.TxID, &x.metas
 	switch {
 	case last != nil && last.committed > x.committed:
 		x.rollBack("the newer meta page of %s is damaged, or the file was replaced by an older one", dbName)
-	case len(bad.valid) != 1:
-	case last != nil && (last.closed || last.meta.txid == txid+1):
-		x.notice(bad.unreadable, "a meta page of %s is damaged; the other one has the same records", dbName)
-	case x.copy.exists && bad.mayBeTorn && (bad.txid == txid+1 || bad.txid == txid-1):
+	case len(bad.Valid) != 1:
+	case last != nil && (last.closed || last.meta.TxID == txid+1):
+		x.notice(bad.Unreadable, "a meta page of %s is damaged; the other one has the same records", dbName)
+	case x.copy.exists && bad.MayBeTorn && (bad.TxID == txid+1 || bad.TxID == txid-1):
 		x.o.Log.Warn("a meta page is not valid, as a loss of power during a commit can leave it: the other one is used", "dir", x.o.Dir)
-	case bad.txid == txid-1 || x.vouched && bad.txid != txid+1 && !x.mayHaveSuccessor():
-		x.notice(bad.unreadable, "the older meta page of %s is damaged; nothing is lost", dbName)
+	case bad.TxID == txid-1 || x.vouched && bad.TxID != txid+1 && !x.mayHaveSuccessor():
+		x.notice(bad.Unreadable, "the older meta page of %s is damaged; nothing is lost", dbName)
 	default:
 		x.rollBack("a meta page of %s is damaged, and may have been the newer one", dbName)
 	}
@@ -261,13 +264,13 @@ func (x *examined) judgeMetas() {
 // mayHaveSuccessor reports whether a later commit has written its root into the pages that this one does not use. meta.copy cannot tell:
 // after a loss of power it may be one commit behind.
 func (x *examined) mayHaveSuccessor() bool {
-	_, committed, err := x.newestRoot(func(id uint64) bool { return id >= x.meta.pages || x.pages.free == nil || x.pages.free.has(id) })
+	_, committed, err := x.newestRoot(func(id uint64) bool { return id >= x.meta.Pages || x.pages.Free == nil || x.pages.Free.Has(id) })
 	return err != nil || committed > x.committed
 }
 
 // rollBack notes that commits may be lost.
 func (x *examined) rollBack(format string, args ...any) {
-	x.notice(x.metas.unreadable, "%s: the database has fallen back to transno %#x, and what was committed later is lost",
+	x.notice(x.metas.Unreadable, "%s: the database has fallen back to transno %#x, and what was committed later is lost",
 		fmt.Sprintf(format, args...), uint64(x.committed))
 	made := time.Now()
 	if last := x.copy.last; last != nil && last.committed > x.committed && last.before.Unix() > 0 {
@@ -289,7 +292,7 @@ func (x *examined) readTables() error {
 	for _, s := range x.o.Specs {
 		names = append(names, s.Name)
 	}
-	for _, name := range x.catalog.tables() {
+	for _, name := range x.catalog.Tables() {
 		if !slices.Contains(names, name) {
 			names = append(names, name)
 		}
@@ -302,7 +305,7 @@ func (x *examined) readTables() error {
 	x.tables = make([]table, len(names))
 	for i, name := range names {
 		t := &x.tables[i]
-		t.table, t.tree = name, *x.bucket(bucketOf(name))
+		t.table, t.Tree = name, *x.bucket(bucketOf(name))
 		if len(b.damage) > 0 {
 			x.lose(store.Damage{Table: name, Cause: "the list of lost records is damaged: " + b.damage[0].Cause})
 		}
@@ -329,19 +332,19 @@ func (x *examined) lose(ranges ...store.Damage) {
 // survey checks what has no checksum unless meta.copy vouches for it: that no page in use is listed as free, where a commit would overwrite
 // it, and that no bucket's root points into the middle of its tree.
 func (x *examined) survey(branchesOnly bool) error {
-	if x.pages.free == nil {
+	if x.pages.Free == nil {
 		return nil
 	}
-	_, seen, _ := readCatalog(x.pages, x.meta.root)
+	_, seen, _ := boltfile.ReadCatalog(x.pages, x.meta.Root)
 	damaged := false
-	for name := range x.catalog.all() {
-		w := walker{branchesOnly: branchesOnly, damaged: func(store.Damage, *guess) { damaged = true }}
-		if err := w.walk(x.bucket(string(name)), nil); err != nil {
+	for name := range x.catalog.All() {
+		w := boltfile.Walker{BranchesOnly: branchesOnly, Damaged: func(store.Damage, *boltfile.Guess) { damaged = true }}
+		if err := w.Walk(x.bucket(string(name)), nil); err != nil {
 			return err
 		}
-		seen.addAll(w.seen)
-		if len(w.conflicts) > 0 {
-			x.notice(true, "page %d of %s %v", w.conflicts[0], dbName, flawFree)
+		seen.AddAll(w.Seen)
+		if len(w.Conflicts) > 0 {
+			x.notice(true, "page %d of %s %v", w.Conflicts[0], dbName, boltfile.FlawFree)
 			return nil
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strakefs/strake/internal/base/spill"
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 )
 
 // change is a put or a delete as a journal has it, since format 3. Big-endian:
@@ -111,7 +112,7 @@ func pieceKey(n store.Transno, offset int) []byte {
 // store removes the oldest segments, as far as nothing of them waits, and writes the segment of commit n unless that is nil.
 func (j *journal) store(w *writer, table string, n store.Transno, records []byte) error {
 	g, err := (*guard)(nil), error(nil)
-	if t := w.before.bucket(journalOf(table)); t.header != nil || records != nil {
+	if t := w.before.bucket(journalOf(table)); t.Header != nil || records != nil {
 		if g, err = w.open(t, ""); err != nil {
 			return err
 		}
@@ -176,7 +177,7 @@ type run struct {
 // readRuns reads a journal into pieces. The last run has no pieces. cause is empty unless the walk has met damage.
 //
 // A piece with one flipped bit is corrected, since it then passes its checksum: its loss would put a large part of the table in doubt.
-func readRuns(t *tree, pieces *spill.Array[byte]) (runs []run, cause string, err error) {
+func readRuns(t *boltfile.Tree, pieces *spill.Array[byte]) (runs []run, cause string, err error) {
 	gap := false
 	add := func(key, value []byte) bool {
 		if len(key) != 16 {
@@ -192,14 +193,14 @@ func readRuns(t *tree, pieces *spill.Array[byte]) (runs []run, cause string, err
 		gap = false
 		return true
 	}
-	w := walker{record: add, damaged: func(d store.Damage, g *guess) {
-		if cause = d.Cause; g != nil && g.oneBit {
-			add(g.key, g.value)
+	w := boltfile.Walker{Record: add, Damaged: func(d store.Damage, g *boltfile.Guess) {
+		if cause = d.Cause; g != nil && g.OneBit {
+			add(g.Key, g.Value)
 		} else {
 			gap = true
 		}
 	}}
-	err = w.walk(t, nil)
+	err = w.Walk(t, nil)
 	rest := pieces.Items
 	for i := range runs {
 		n := runs[i].length
@@ -224,7 +225,7 @@ func (r *run) decode() (changes backlog, cut bool) {
 // loadJournal makes the backlog of a table's journal. Changes that were swept before wait again, which does no harm.
 //
 // If pieces are lost, cause says why, and stale has the keys that their changes may have had. All that is older is void there.
-func (t *table) loadJournal(journal *tree, memory *journalMemory) (cause string, err error) {
+func (t *table) loadJournal(journal *boltfile.Tree, memory *journalMemory) (cause string, err error) {
 	runs, cause, err := readRuns(journal, &memory.pieces)
 	if err != nil {
 		return "", err
@@ -248,7 +249,7 @@ func (t *table) loadJournal(journal *tree, memory *journalMemory) (cause string,
 		}
 		loaded.Append(changes...)
 		if len(changes) > 0 {
-			from = after(changes[len(changes)-1].key())
+			from = boltfile.After(changes[len(changes)-1].key())
 			t.open(r.n, len(changes), len(r.bytes))
 		}
 		if cut && runs[i+1].n != r.n {

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"hash/fnv"
 	"testing"
+
+	"github.com/strakefs/strake/store/internal/boltfile"
 )
 
 // FuzzMeta gives any meta page a good checksum: to judge it does not panic.
@@ -14,8 +16,8 @@ func FuzzMeta(f *testing.F) {
 		copy(page[16:72], fields)
 		sum.Write(page[16:72])
 		binary.NativeEndian.PutUint64(page[72:], sum.Sum64())
-		if m, ok := parseMeta(page); ok {
-			_ = m.check("db", size)
+		if m, ok := boltfile.ParseMeta(page); ok {
+			_ = checkMeta(m, "db", size)
 		}
 	})
 }

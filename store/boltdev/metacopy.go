@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 	"golang.org/x/sys/unix"
 )
 
@@ -60,13 +61,13 @@ func (id *identity) write(f *os.File) error {
 }
 
 type lastCommit struct {
-	meta      meta
+	meta      boltfile.Meta
 	committed store.Transno
 	before    time.Time
 	freeSum   uint32
 	closed    bool
-	catalog   catalog
-	freePages page // nil if the file does not have them
+	catalog   boltfile.Catalog
+	freePages boltfile.Page // nil if the file does not have them
 }
 
 // copied is what was read from meta.copy. A part is nil if it is missing or damaged.
@@ -98,11 +99,11 @@ func decodeCopy(b []byte) copied {
 	rest := b[min(len(b), lastCommitOffset):]
 	if b = unframe(rest); len(b) >= lastCommitFixed {
 		c.last = &lastCommit{
-			meta:      meta{pageSize: pageBytes, root: be.Uint64(b), freelist: be.Uint64(b[8:]), pages: be.Uint64(b[16:]), txid: be.Uint64(b[24:])},
+			meta:      boltfile.Meta{PageSize: pageBytes, Root: be.Uint64(b), Freelist: be.Uint64(b[8:]), Pages: be.Uint64(b[16:]), TxID: be.Uint64(b[24:])},
 			committed: store.Transno(be.Uint64(b[32:])), before: time.Unix(0, int64(be.Uint64(b[40:]))),
 			freeSum: be.Uint32(b[48:]), closed: b[52] == 1, catalog: b[lastCommitFixed:],
 		}
-		if free := unframe(rest[frameBytes+len(b):]); len(free) >= pageBytes && checksum(free) == c.last.freeSum {
+		if free := unframe(rest[frameBytes+len(b):]); len(free) >= pageBytes && boltfile.Checksum(free) == c.last.freeSum {
 			c.last.freePages = free
 		}
 	}
@@ -115,7 +116,7 @@ func unframe(b []byte) []byte {
 		return nil
 	}
 	end := frameBytes + int(binary.BigEndian.Uint32(b[4:]))
-	if end > len(b) || checksum(b[4:end]) != binary.BigEndian.Uint32(b) {
+	if end > len(b) || boltfile.Checksum(b[4:end]) != binary.BigEndian.Uint32(b) {
 		return nil
 	}
 	return b[frameBytes:end]
@@ -124,7 +125,7 @@ func unframe(b []byte) []byte {
 // framed fills in the frame that b begins with.
 func framed(b []byte) []byte {
 	binary.BigEndian.PutUint32(b[4:], uint32(len(b)-frameBytes))
-	binary.BigEndian.PutUint32(b, checksum(b[4:]))
+	binary.BigEndian.PutUint32(b, boltfile.Checksum(b[4:]))
 	return b
 }
 
@@ -143,10 +144,10 @@ func (c *metaCopy) writeLast(s *state, closed bool) error {
 		c.committed, c.before, c.at = s.committed, c.at, time.Now()
 	}
 	b := append(c.buf[:0], make([]byte, frameBytes)...)
-	for _, n := range [...]uint64{s.meta.root, s.meta.freelist, s.meta.pages, s.meta.txid, uint64(c.committed), uint64(c.before.UnixNano())} {
+	for _, n := range [...]uint64{s.meta.Root, s.meta.Freelist, s.meta.Pages, s.meta.TxID, uint64(c.committed), uint64(c.before.UnixNano())} {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
-	b = append(binary.BigEndian.AppendUint32(b, checksum(s.freePages)), 0)
+	b = append(binary.BigEndian.AppendUint32(b, boltfile.Checksum(s.freePages)), 0)
 	if closed {
 		b[len(b)-1] = 1
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 	bolt "go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 	"golang.org/x/sys/unix"
@@ -287,8 +288,7 @@ func start(o Options) (*Device, error) {
 	if o.ReadOnly {
 		d.found.list = x.found.merged()
 	}
-	x.pages.mapped, x.pages.file = mapOf(db, x.size), file
-	x.pages.resident = x.pages.resident.covering(x.pages.count)
+	x.pages.SetMap(mapOf(db, x.size), file)
 	d.db.Store(db)
 	d.mapping.d = d
 	d.mapping.bytes.Store(int64(db.MaxSize))
@@ -328,8 +328,8 @@ func shrink(dir *dataDir, size int64) error {
 	if err != nil || info.Size() <= size {
 		return err
 	}
-	metas, err := readMetas(&pager{file: f, count: 2})
-	if err != nil || len(metas.valid) == 0 || int64(metas.valid[0].pages)*pageBytes > size {
+	metas, err := boltfile.ReadMetas(&boltfile.Pager{File: f, Count: 2})
+	if err != nil || len(metas.Valid) == 0 || int64(metas.Valid[0].Pages)*pageBytes > size {
 		return err
 	}
 	writable, err := dir.openNoFollow(dbName, os.O_WRONLY)
@@ -371,7 +371,7 @@ func (d *Device) countStart() error {
 	}
 	err := d.updateLocked(func(w *writer) error {
 		for t := range w.before.tables {
-			if w.before.tables[t].header == nil {
+			if w.before.tables[t].Header == nil {
 				if _, err := w.openTable(store.Table(t)); err != nil {
 					return err
 				}

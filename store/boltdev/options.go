@@ -8,6 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 	bolt "go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
 )
@@ -96,7 +97,7 @@ func (o Options) withDefaults() Options {
 }
 
 // pageBytes is the size of the database's pages.
-const pageBytes = 4096
+const pageBytes = boltfile.PageBytes
 
 // growBytes is how much the file grows at once: each growth costs a flush of its own beside the commit's two.
 const growBytes = 64 << 20
@@ -134,10 +135,10 @@ func openMapped(path string, options *bolt.Options) (*bolt.DB, error) {
 
 // Names in the database.
 const (
-	bucketDevice  = "device"
+	bucketDevice  = boltfile.FormatBucket
 	bucketLabel   = "label"
 	bucketLost    = "lost"
-	keyFormat     = "format"
+	keyFormat     = boltfile.FormatKey
 	keyStarts     = "starts"
 	keyCommitted  = "committed"
 	keyRestored   = "restored"
@@ -146,11 +147,11 @@ const (
 )
 
 // bucketOf is the bucket of a table.
-func bucketOf(name string) string { return "t/" + name }
+func bucketOf(name string) string { return boltfile.TablePrefix + name }
 
 // Names in the data folder.
 const (
-	dbName       = "meta.db"
+	dbName       = boltfile.FileName
 	newName      = "meta.db.new"      // while it is formatted, restored or compacted
 	rebuiltName  = "meta.db.rebuilt"  // while it is rebuilt
 	damagedName  = "meta.db.damaged"  // what it was before

@@ -9,6 +9,7 @@ import (
 	"unsafe"
 
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 	bolt "go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
 )
@@ -17,14 +18,14 @@ import (
 type rebuilding struct {
 	*builder
 	from  *state
-	pages *pager
+	pages *boltfile.Pager
 	// trusted says that the list of free pages is certainly right.
 	trusted bool
 	// records are the new database's, and found is the damage that the copy has met.
 	records records
 	found   damages
 
-	seen      pageSet
+	seen      boltfile.PageSet
 	conflicts []uint64
 }
 
@@ -34,7 +35,7 @@ func rebuild(dir *dataDir, from *state, trusted bool, mapSize int, avoid uint64)
 	if err != nil {
 		return nil, err
 	}
-	r := &rebuilding{builder: b, from: from, pages: from.pages.unmapped(), trusted: trusted, records: from.records, seen: pageSet{}}
+	r := &rebuilding{builder: b, from: from, pages: from.pages.Unmapped(), trusted: trusted, records: from.records, seen: boltfile.PageSet{}}
 	r.records.format = formatVersion
 	if err = r.run(); err == nil {
 		err = b.finish(&r.records, avoid)
@@ -58,7 +59,7 @@ func (r *rebuilding) run() error {
 	for i := range r.from.tables {
 		t := &r.from.tables[i]
 		for _, c := range t.backlog {
-			if err := r.set(t.name, c.key(), c.value(), r.records.lost.of(t.table)); err != nil {
+			if err := r.set(t.Name, c.key(), c.value(), r.records.lost.of(t.table)); err != nil {
 				return err
 			}
 		}
@@ -67,21 +68,21 @@ func (r *rebuilding) run() error {
 }
 
 func (r *rebuilding) copyTable(t *table) error {
-	_, err := r.bucket(t.name)
+	_, err := r.bucket(t.Name)
 	if err != nil {
 		return err
 	}
-	w := walker{damaged: func(d store.Damage, _ *guess) { r.found = append(r.found, d) }}
-	w.record = func(key, value []byte) bool {
+	w := boltfile.Walker{Damaged: func(d store.Damage, _ *boltfile.Guess) { r.found = append(r.found, d) }}
+	w.Record = func(key, value []byte) bool {
 		var s *sink
-		if s, err = r.bucket(t.name); err == nil && t.stale.covering(key) == nil {
+		if s, err = r.bucket(t.Name); err == nil && t.stale.covering(key) == nil {
 			err = s.put(key, value)
 		}
 		return err == nil
 	}
-	failed := w.walk(&t.tree, nil)
-	r.seen.addAll(w.seen)
-	r.conflicts = append(r.conflicts, w.conflicts...)
+	failed := w.Walk(&t.Tree, nil)
+	r.seen.AddAll(w.Seen)
+	r.conflicts = append(r.conflicts, w.Conflicts...)
 	return errors.Join(err, failed)
 }
 
@@ -93,23 +94,23 @@ type stray struct {
 
 // strays returns, by table, the leaves that are neither seen nor free. Those are in use, below a pointer that is lost. Checksums tell
 // whose they are.
-func (s *state) strays(pages *pager, seen pageSet) ([][]stray, error) {
+func (s *state) strays(pages *boltfile.Pager, seen boltfile.PageSet) ([][]stray, error) {
 	all := make([][]stray, len(s.tables))
-	for id := uint64(2); s.summed && pages.free != nil && id < pages.count; id++ {
-		if seen.has(id) {
+	for id := uint64(2); s.summed && pages.Free != nil && id < pages.Count; id++ {
+		if seen.Has(id) {
 			continue
 		}
-		p, err := pages.load(id)
-		if err != nil && !isFlaw(err) {
+		p, err := pages.Load(id)
+		if err != nil && !boltfile.IsFlaw(err) {
 			return nil, err
 		}
-		if err != nil || !p.leaf() {
+		if err != nil || !p.Leaf() {
 			continue
 		}
 		if t, leaf := s.owner(p); t >= 0 {
 			all[t] = append(all[t], leaf)
-			if p.filled() {
-				id += p.span() - 1 // Overflow pages hold values, whatever they look like.
+			if p.Filled() {
+				id += p.Span() - 1 // Overflow pages hold values, whatever they look like.
 			}
 		}
 	}
@@ -117,11 +118,11 @@ func (s *state) strays(pages *pager, seen pageSet) ([][]stray, error) {
 }
 
 // owner returns the table whose records a leaf has, or -1.
-func (s *state) owner(p page) (int, stray) {
+func (s *state) owner(p boltfile.Page) (int, stray) {
 	for t := range s.tables {
-		leaf := stray{id: p.id()}
-		for i := range p.count() {
-			if key, _, ok := s.tables[t].record(p, i); ok {
+		leaf := stray{id: p.ID()}
+		for i := range p.Count() {
+			if key, _, ok := s.tables[t].Record(p, i); ok {
 				leaf.last = bytes.Clone(key)
 				if leaf.first == nil {
 					leaf.first = leaf.last
@@ -148,7 +149,7 @@ func (r *rebuilding) adopt() error {
 		return err
 	}
 	for _, id := range r.conflicts {
-		if p, err := (&pager{file: r.pages.file, count: r.pages.count}).load(id); err == nil && p.leaf() && !r.trusted {
+		if p, err := (&boltfile.Pager{File: r.pages.File, Count: r.pages.Count}).Load(id); err == nil && p.Leaf() && !r.trusted {
 			if t, leaf := r.from.owner(p); t >= 0 {
 				strays[t] = append(strays[t], leaf)
 			}
@@ -173,15 +174,15 @@ func (r *rebuilding) adopt() error {
 }
 
 func (r *rebuilding) adoptLeaf(t *table, id uint64) error {
-	p, err := r.pages.load(id)
-	if isFlaw(err) {
+	p, err := r.pages.Load(id)
+	if boltfile.IsFlaw(err) {
 		return nil
 	}
 	lost := r.records.lost.of(t.table)
-	for i := 0; err == nil && i < p.count(); i++ {
-		if key, value, ok := t.record(p, i); ok && lost.covering(key) != nil && t.stale.covering(key) == nil {
+	for i := 0; err == nil && i < p.Count(); i++ {
+		if key, value, ok := t.Record(p, i); ok && lost.covering(key) != nil && t.stale.covering(key) == nil {
 			var s *sink
-			if s, err = r.bucket(t.name); err == nil && s.Get(key) == nil {
+			if s, err = r.bucket(t.Name); err == nil && s.Get(key) == nil {
 				err = s.put(key, value)
 			}
 		}
@@ -215,7 +216,7 @@ func (d *Device) rebuildLocked(cause error) error {
 	d.o.Log.Error("rebuilding the damaged database: commits wait until that is done", "dir", d.o.Dir, "cause", cause)
 	d.tail.Load().fail(&store.Damage{Cause: cause.Error()})
 	s := d.readers.current.Load()
-	r, err := rebuild(d.o.dir, s, true, int(d.mapping.bytes.Load()), s.meta.txid)
+	r, err := rebuild(d.o.dir, s, true, int(d.mapping.bytes.Load()), s.meta.TxID)
 	original := ""
 	if err == nil {
 		original = keepOriginal(d.o, d.dbBytes.Load())
@@ -258,12 +259,12 @@ func (d *Device) installLocked(b *builder, r records) (<-chan struct{}, error) {
 	for i := range s.tables {
 		s.tables[i].sweeper = sweeper{}
 	}
-	metas, err := readMetas(&pager{file: b.file, count: 2})
-	if err == nil && len(metas.valid) < 2 {
+	metas, err := boltfile.ReadMetas(&boltfile.Pager{File: b.file, Count: 2})
+	if err == nil && len(metas.Valid) < 2 {
 		err = fmt.Errorf("%w: the copy has a damaged meta page", ErrCorrupt)
 	}
 	if err == nil {
-		err = s.loadCommit(pager{mapped: mapOf(b.db, 0), file: b.file}, metas.valid[0].txid)
+		err = s.loadCommit(boltfile.Pager{Mapped: mapOf(b.db, 0), File: b.file}, metas.Valid[0].TxID)
 	}
 	if err == nil { // From here on a crash leaves a meta.copy that names the transaction which the new database avoids.
 		err = errors.Join(d.copy.save(current, false), d.Err(), d.fault("compact-rename"))

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 )
 
 // records is what a database holds besides its tables.
@@ -57,13 +58,13 @@ type smallBucket struct {
 	damage damages
 }
 
-func readBucket(t *tree) (smallBucket, error) {
+func readBucket(t *boltfile.Tree) (smallBucket, error) {
 	b := smallBucket{values: map[string][]byte{}}
-	w := walker{
-		record:  func(key, value []byte) bool { b.values[string(key)] = value; return true },
-		damaged: func(d store.Damage, _ *guess) { b.damage = append(b.damage, d) },
+	w := boltfile.Walker{
+		Record:  func(key, value []byte) bool { b.values[string(key)] = value; return true },
+		Damaged: func(d store.Damage, _ *boltfile.Guess) { b.damage = append(b.damage, d) },
 	}
-	err := w.walk(t, nil)
+	err := w.Walk(t, nil)
 	return b, err
 }
 

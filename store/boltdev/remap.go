@@ -9,6 +9,7 @@ import (
 	"os"
 	"sync/atomic"
 
+	"github.com/strakefs/strake/store/internal/boltfile"
 	bolt "go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
 )
@@ -74,7 +75,7 @@ func (m *mapping) remapLocked(size int) error {
 		return err
 	}
 	next := current.successor()
-	err = next.loadCommit(pager{mapped: mapOf(db, 0), file: file}, current.meta.txid)
+	err = next.loadCommit(boltfile.Pager{Mapped: mapOf(db, 0), File: file}, current.meta.TxID)
 	if err == nil && (next.meta != current.meta || !bytes.Equal(next.freePages, current.freePages)) {
 		err = fmt.Errorf("%w: it differs from the last commit", ErrCorrupt)
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 )
 
 // Salvaged tells what Salvage has done.
@@ -57,7 +58,7 @@ func Salvage(dir string, specs []store.Spec) (result Salvaged, err error) {
 // ReplaceDatabase is Salvage for a stopped target that has lost both copies of its label. It writes a database with the given label, which
 // counts as rolled back and in which all records are lost. It fails with ErrMismatch if meta.copy still has a label.
 func ReplaceDatabase(dir string, specs []store.Spec, label Label) error {
-	x := &examined{state: &state{records: records{label: label}, pages: &pager{}}, o: Options{Dir: dir, Specs: specs}.withDefaults(), partial: true}
+	x := &examined{state: &state{records: records{label: label}, pages: &boltfile.Pager{}}, o: Options{Dir: dir, Specs: specs}.withDefaults(), partial: true}
 	lock, err := lockDir(dir, x.o.LockTimeout)
 	if err != nil {
 		return err
@@ -114,31 +115,31 @@ func salvaging(o Options, fn func(*examined) error) (err error) {
 // findCommit chooses the commit to read. doubt says why it may not be the last one.
 func (x *examined) findCommit() (doubt string, err error) {
 	x.pages = x.pager()
-	if x.pages.count < 2 {
+	if x.pages.Count < 2 {
 		x.partial = true
 		return dbName + " is missing or empty", nil
 	}
-	for i, m := range x.metas.valid {
+	for i, m := range x.metas.Valid {
 		x.found = nil
-		if err := x.useCommit(m); err != nil && !isFlaw(err) {
+		if err := x.useCommit(m); err != nil && !boltfile.IsFlaw(err) {
 			return "", err
-		} else if err == nil && x.catalog.ours() {
+		} else if err == nil && hasDeviceBuckets(x.catalog) {
 			return []string{"", "the root page of the last commit is damaged"}[i], nil
 		}
 	}
 	x.found = nil
-	if last := x.copy.last; len(x.metas.valid) == 0 && last != nil && last.closed {
+	if last := x.copy.last; len(x.metas.Valid) == 0 && last != nil && last.closed {
 		x.notice(true, "both meta pages of %s are damaged; %s has a good copy", dbName, copyName)
 		return "", x.useCommit(last.meta)
 	}
-	if len(x.metas.valid) == 0 {
+	if len(x.metas.Valid) == 0 {
 		return "both meta pages of " + dbName + " are damaged", x.searchCommit()
 	}
 	x.partial = true
-	if err := x.useCommit(x.metas.valid[0]); err != nil && !isFlaw(err) {
+	if err := x.useCommit(x.metas.Valid[0]); err != nil && !boltfile.IsFlaw(err) {
 		return "", err
 	}
-	if !x.copy.exists && x.catalog.header(bucketDevice) == nil && x.catalog.header(bucketLabel) == nil {
+	if !x.copy.exists && x.catalog.Header(bucketDevice) == nil && x.catalog.Header(bucketLabel) == nil {
 		return "the root page of " + dbName + " is damaged", x.searchCommit()
 	}
 	x.notice(true, "the root page of %s is damaged", dbName)
@@ -146,27 +147,27 @@ func (x *examined) findCommit() (doubt string, err error) {
 }
 
 // newestRoot searches the pages that are candidates for the root with the highest transno. The catalog is nil if there is none.
-func (x *examined) newestRoot(candidate func(id uint64) bool) (best catalog, committed store.Transno, err error) {
+func (x *examined) newestRoot(candidate func(id uint64) bool) (best boltfile.Catalog, committed store.Transno, err error) {
 	pages := x.pager()
 	var bestRank []uint64
-	for id := uint64(2); id < pages.count; id++ {
+	for id := uint64(2); id < pages.Count; id++ {
 		if !candidate(id) {
 			continue
 		}
-		if p, err := pages.load(id); err != nil && !isFlaw(err) {
+		if p, err := pages.Load(id); err != nil && !boltfile.IsFlaw(err) {
 			return nil, 0, err
-		} else if err != nil || !p.beginsWith([]byte(bucketDevice)) {
+		} else if err != nil || !p.BeginsWith([]byte(bucketDevice)) {
 			continue
 		}
-		c, _, err := readCatalog(pages, id)
-		if err != nil || !c.ours() {
+		c, _, err := boltfile.ReadCatalog(pages, id)
+		if err != nil || !hasDeviceBuckets(c) {
 			continue
 		}
 		trial := examined{state: &state{pages: pages, catalog: c}}
 		if bad, _, err := trial.readRecords(); err != nil || len(bad) > 0 {
 			continue
 		}
-		if rank := []uint64{uint64(trial.committed), trial.starts, uint64(len(c.tables()))}; slices.Compare(rank, bestRank) > 0 {
+		if rank := []uint64{uint64(trial.committed), trial.starts, uint64(len(c.Tables()))}; slices.Compare(rank, bestRank) > 0 {
 			best, committed, bestRank = c, trial.committed, rank
 		}
 	}
@@ -183,7 +184,7 @@ func (x *examined) searchCommit() error {
 		return x.useCommit(last.meta)
 	}
 	// The page may be one leaf of a larger catalog.
-	x.meta, x.pages, x.catalog, x.partial, x.vouched = meta{}, x.pager(), best, true, false
+	x.meta, x.pages, x.catalog, x.partial, x.vouched = boltfile.Meta{}, x.pager(), best, true, false
 	return nil
 }
 
@@ -201,7 +202,7 @@ func (x *examined) salvageRecords(doubt string) error {
 		x.label = id.Label
 		x.notice(true, "the label in %s is lost; %s has a good copy", dbName, copyName)
 	}
-	if x.pages.count < 2 && x.label.Kind != store.KindOST {
+	if x.pages.Count < 2 && x.label.Kind != store.KindOST {
 		return fmt.Errorf("%w: %s", ErrCorrupt, doubt)
 	}
 	if id != nil && len(device) > 0 {
@@ -236,15 +237,15 @@ func (x *examined) salvageTables() error {
 		return x.survey(false)
 	}
 	// Journals and the lost ranges lie between these buckets.
-	journals := x.catalog.ours()
-	lost := x.catalog.header(bucketLost) != nil || x.catalog.header(bucketLabel) != nil && len(x.catalog.tables()) > 0
+	journals := hasDeviceBuckets(x.catalog)
+	lost := x.catalog.Header(bucketLost) != nil || x.catalog.Header(bucketLabel) != nil && len(x.catalog.Tables()) > 0
 	for i := range x.tables {
 		t := &x.tables[i]
 		all := store.Damage{Table: t.table, Cause: "the root page of " + dbName + " is lost"}
-		if !journals && x.catalog.header(journalOf(t.table)) == nil && i < len(x.o.Specs) && x.o.Specs[i].Scattered {
+		if !journals && x.catalog.Header(journalOf(t.table)) == nil && i < len(x.o.Specs) && x.o.Specs[i].Scattered {
 			t.stale = damages{all}
 		}
-		if t.header == nil || !lost || len(t.stale) > 0 {
+		if t.Header == nil || !lost || len(t.stale) > 0 {
 			x.lose(all)
 		}
 	}
@@ -255,7 +256,7 @@ func (x *examined) salvageTables() error {
 func (x *examined) replace() (Salvaged, error) {
 	var avoid uint64
 	if last := x.copy.last; last != nil {
-		avoid = last.meta.txid
+		avoid = last.meta.TxID
 		if err := x.o.dir.syncFile(copyName); err != nil {
 			return Salvaged{}, err
 		}
@@ -270,13 +271,13 @@ func (x *examined) replace() (Salvaged, error) {
 		result.Original = keepOriginal(x.o, x.size)
 	}
 	s := &state{records: r.records, summed: true}
-	pages := pager{file: r.file, count: 2}
-	metas, err := readMetas(&pages)
-	if err == nil && len(metas.valid) == 0 {
-		err = fmt.Errorf("the copy %w", flawHeader)
+	pages := boltfile.Pager{File: r.file, Count: 2}
+	metas, err := boltfile.ReadMetas(&pages)
+	if err == nil && len(metas.Valid) == 0 {
+		err = fmt.Errorf("the copy %w", boltfile.FlawHeader)
 	}
 	if err == nil {
-		err = s.load(pages, metas.valid[0])
+		err = s.load(pages, metas.Valid[0])
 	}
 	if err == nil {
 		err = x.raiseCopyFormat()

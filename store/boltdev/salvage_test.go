@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 	"golang.org/x/sys/unix"
 )
 
@@ -66,9 +67,9 @@ func TestMetaPages(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := newSite(t, 1)
 			im, db := *c.image, bytes.Clone(c.image.db)
-			metas, err := readMetas(&pager{mapped: db, count: 2})
+			metas, err := boltfile.ReadMetas(&boltfile.Pager{Mapped: db, Count: 2})
 			s.must(err)
-			c.harm(db[metas.valid[map[bool]int{false: 1}[c.newer]].txid%2*pageBytes:][:pageBytes])
+			c.harm(db[metas.Valid[map[bool]int{false: 1}[c.newer]].TxID%2*pageBytes:][:pageBytes])
 			im.copy = im.copy[:c.copyBytes]
 			if s.lay(&im, db); c.copyBytes == 0 {
 				s.must(os.Remove(s.path(copyName)))
@@ -103,7 +104,7 @@ func TestOutdatedCopyDoesNotHideARollback(t *testing.T) {
 	outdated := s.capture(s.model).copy
 	s.change(d, 20)
 	s.commit(d)
-	im, newer := s.capture(s.model), d.readers.current.Load().meta.txid%2
+	im, newer := s.capture(s.model), d.readers.current.Load().meta.TxID%2
 	s.must(d.Close())
 	im.copy = outdated
 	clear(im.db[newer*pageBytes:][:pageBytes])
@@ -153,7 +154,7 @@ func TestListOfDamageIsBounded(t *testing.T) {
 	found := make(damages, 2*maxDamages+2)
 	for i := range found {
 		key := number(uint64(i))
-		found[i] = store.Damage{Table: "t", From: key, To: after(key)}
+		found[i] = store.Damage{Table: "t", From: key, To: boltfile.After(key)}
 	}
 	all := found.merged()
 	if len(all) > maxDamages || slices.ContainsFunc(found, func(d store.Damage) bool { return all.covering(d.From) == nil }) {
@@ -286,11 +287,11 @@ func TestOneDamagedRecord(t *testing.T) {
 // Pages rot under a device that runs, and a cut makes its map fault. Readers go on through the rebuild.
 func TestDamageWhileServing(t *testing.T) {
 	for name, harm := range map[string]func(*os.File, *state) error{
-		"root page": func(f *os.File, s *state) error { return zeroPage(f, s.meta.root) },
-		"free list": func(f *os.File, s *state) error { return zeroPage(f, s.meta.freelist) },
-		"meta page": func(f *os.File, s *state) error { return zeroPage(f, s.meta.txid%2) },
-		"branch":    func(f *os.File, s *state) error { return zeroPage(f, s.tables[deepTable].rootID()) },
-		"cut":       func(f *os.File, s *state) error { return f.Truncate(int64(s.meta.pages / 2 * pageBytes)) },
+		"root page": func(f *os.File, s *state) error { return zeroPage(f, s.meta.Root) },
+		"free list": func(f *os.File, s *state) error { return zeroPage(f, s.meta.Freelist) },
+		"meta page": func(f *os.File, s *state) error { return zeroPage(f, s.meta.TxID%2) },
+		"branch":    func(f *os.File, s *state) error { return zeroPage(f, s.tables[deepTable].RootID()) },
+		"cut":       func(f *os.File, s *state) error { return f.Truncate(int64(s.meta.Pages / 2 * pageBytes)) },
 	} {
 		for _, verify := range []bool{false, true} {
 			s := newSite(t, 1)
@@ -326,7 +327,7 @@ func TestRebuildWaitsForRoom(t *testing.T) {
 	d := s.open(false)
 	s.change(d, 1)
 	s.commit(d)
-	s.must(zeroPage(d.file, d.readers.current.Load().tables[deepTable].rootID()))
+	s.must(zeroPage(d.file, d.readers.current.Load().tables[deepTable].RootID()))
 	d.writeMu.Lock()
 	d.reservation.holdDatabase(d.file, d.dbBytes.Load(), 8<<20) // for the commit itself
 	d.writeMu.Unlock()
@@ -391,10 +392,10 @@ func TestLeavesOutliveTheirBranchAndTheFreelist(t *testing.T) {
 	im := s.capture(s.model)
 	x, err := examineUnlocked(s.options(true).withDefaults())
 	s.must(err)
-	gone := []uint64{x.meta.freelist}
+	gone := []uint64{x.meta.Freelist}
 	for i := range x.tables {
-		if root, err := x.tables[i].root(); err == nil && !root.leaf() {
-			gone = append(gone, root.id())
+		if root, err := x.tables[i].Root(); err == nil && !root.Leaf() {
+			gone = append(gone, root.ID())
 		}
 	}
 	if x.close(); len(gone) == 1 {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 )
 
 // scan is the state of one Scan: where it stands in each layer and in the database.
@@ -92,7 +93,7 @@ func (d *Device) scanIn(e *env.Env, t store.Table, keys span, v visitor, in snap
 func (s *scan) run(e *env.Env, v visitor) error {
 	for {
 		key := s.next()
-		if key == nil || !below(key, s.stored.end) {
+		if key == nil || !boltfile.Below(key, s.stored.end) {
 			_, err := s.report(v, nil, false)
 			return err
 		}

@@ -7,9 +7,9 @@ import (
 	"os"
 	"path/filepath"
 
-	bolt "go.etcd.io/bbolt"
-
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
+	bolt "go.etcd.io/bbolt"
 )
 
 // Slice is the records in [From, To) of a table, as the database held them at Transno. A nil To is the table's end.
@@ -33,7 +33,7 @@ func (d *Device) ReadSlice(table string, from, to []byte) (Slice, error) {
 	defer d.readers.give(r)
 	out := Slice{Table: table, From: from, To: to, Transno: r.committed, Records: appendTable(nil, 0, table)}
 	var s stored
-	for err = s.start(d, r, t, span{from, to}); err == nil && s.key != nil && below(s.key, to); err = s.step() {
+	for err = s.start(d, r, t, span{from, to}); err == nil && s.key != nil && boltfile.Below(s.key, to); err = s.step() {
 		if s.value == nil {
 			continue
 		}

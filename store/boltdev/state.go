@@ -7,19 +7,20 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 	bolt "go.etcd.io/bbolt"
 )
 
 // state is the database as one commit has left it. What readers use of it does not change once it is current.
 type state struct {
 	records
-	meta      meta
-	pages     *pager
-	freePages page // see pager.readFreelist
-	catalog   catalog
+	meta      boltfile.Meta
+	pages     *boltfile.Pager
+	freePages boltfile.Page // see boltfile.Pager.ReadFreelist
+	catalog   boltfile.Catalog
 	summed    bool
 	tables    []table        // those of the Specs, then the others that the database has
-	heights   []atomic.Int32 // by table; see cursor
+	heights   []atomic.Int32 // by table; see boltfile.Cursor
 	repairs   uint64         // counts the commits and rebuilds that have removed damage
 
 	users    int       // guarded by readers.mu
@@ -30,7 +31,7 @@ type state struct {
 
 // table is one table of a state.
 type table struct {
-	tree
+	boltfile.Tree
 	sweeper
 	table string
 	// lost is the ranges in which a missing key may have been lost.
@@ -41,8 +42,8 @@ type table struct {
 }
 
 // bucket returns any bucket's tree.
-func (s *state) bucket(name string) *tree {
-	return &tree{pages: s.pages, name: name, seed: checksum([]byte(name)), summed: s.summed, header: s.catalog.header(name)}
+func (s *state) bucket(name string) *boltfile.Tree {
+	return boltfile.NewTree(s.pages, s.catalog, name, s.summed)
 }
 
 // bind makes the tables follow the state's pages, catalog and lost ranges.
@@ -50,16 +51,15 @@ func (s *state) bind() {
 	s.heights = make([]atomic.Int32, len(s.tables))
 	for i := range s.tables {
 		t := &s.tables[i]
-		t.pages, t.summed, t.header, t.lost = s.pages, s.summed, s.catalog.header(t.name), s.lost.of(t.table)
+		t.Pages, t.Summed, t.Header, t.lost = s.pages, s.summed, s.catalog.Header(t.Name), s.lost.of(t.table)
 	}
 }
 
 // load reads the list of free pages and the catalog of a commit that this process has made.
-func (s *state) load(pages pager, m meta) (err error) {
-	pages.count, pages.free = m.pages, nil
-	pages.resident = pages.resident.covering(pages.count)
-	if s.freePages, pages.free, err = pages.readFreelist(m); err == nil {
-		s.catalog, _, err = readCatalog(&pages, m.root)
+func (s *state) load(pages boltfile.Pager, m boltfile.Meta) (err error) {
+	pages.Reset(m.Pages)
+	if s.freePages, pages.Free, err = pages.ReadFreelist(m); err == nil {
+		s.catalog, _, err = boltfile.ReadCatalog(&pages, m.Root)
 	}
 	s.meta, s.pages = m, &pages
 	s.bind()
@@ -164,4 +164,9 @@ func (p *readers) oldest() (age time.Duration, n int) {
 		n += p.current.Load().users
 	}
 	return age, n
+}
+
+// hasDeviceBuckets reports whether the catalog has the buckets that every device has.
+func hasDeviceBuckets(c boltfile.Catalog) bool {
+	return c.Header(bucketDevice) != nil && c.Header(bucketLabel) != nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 )
 
 // endFaults is deferred around reads of the map, with what debug.SetPanicOnFault(true) has returned. A page that the disk cannot read makes
@@ -50,8 +51,8 @@ func (d *Device) get(e *env.Env, s *state, t store.Table, key []byte) ([]byte, e
 // getMapped looks key up with a cursor. A tombstone is there, with a nil value.
 func (s *state) getMapped(e *env.Env, t store.Table, key []byte) (value []byte, there, ok bool) {
 	defer endFaults(debug.SetPanicOnFault(true), &ok)
-	c := cursor{tree: &s.tables[t].tree, height: &s.heights[t]}
-	k, v, ok := c.seek(key)
+	c := boltfile.Cursor{Tree: &s.tables[t].Tree, Height: &s.heights[t]}
+	k, v, ok := c.Seek(key)
 	if there = ok && k != nil && bytes.Equal(k, key); there && v != nil {
 		if value = e.Copy(v); value == nil {
 			value = []byte{}
@@ -64,16 +65,16 @@ func (s *state) getMapped(e *env.Env, t store.Table, key []byte) (value []byte, 
 func (d *Device) getDamaged(s *state, t *table, sought []byte) (value []byte, there bool, err error) {
 	key := bytes.Clone(sought) // The caller's must not escape to the heap.
 	var found damages
-	w := walker{
-		record: func(k, v []byte) bool {
+	w := boltfile.Walker{
+		Record: func(k, v []byte) bool {
 			if bytes.Equal(k, key) {
 				value, there = v, true
 			}
 			return bytes.Compare(k, key) < 0
 		},
-		damaged: func(d store.Damage, _ *guess) { found = append(found, d) },
+		Damaged: func(d store.Damage, _ *boltfile.Guess) { found = append(found, d) },
 	}
-	if err := w.walk(&t.tree, key); err != nil {
+	if err := w.Walk(&t.Tree, key); err != nil {
 		return nil, false, err
 	}
 	d.note(s, found...)
@@ -102,7 +103,7 @@ type stored struct {
 	next    pair
 	passed  bool
 	buffers pair
-	cursor  cursor
+	cursor  boltfile.Cursor
 	// Once the cursor has failed: what the walker has read ahead, and whether more may follow.
 	walking, more bool
 	ahead         []pair
@@ -116,7 +117,7 @@ const walkAheadBytes = 32 << 10
 // start goes to the first record of a range.
 func (s *stored) start(d *Device, in *state, t store.Table, keys span) error {
 	s.d, s.state, s.table, s.end = d, in, &in.tables[t], keys.to
-	s.cursor.tree, s.cursor.height = &s.table.tree, &in.heights[t]
+	s.cursor.Tree, s.cursor.Height = &s.table.Tree, &in.heights[t]
 	i, _ := s.table.backlog.search(keys.from)
 	s.backlog = s.table.backlog[i:]
 	s.meet(s.table.lost.from(keys.from), keys.from)
@@ -129,7 +130,7 @@ func (s *stored) start(d *Device, in *state, t store.Table, keys span) error {
 // meet adds the damage that matters from a key on.
 func (s *stored) meet(found damages, from []byte) {
 	for i := range found {
-		if d := &found[i]; overlaps(d, span{from, s.end}) && below(from, s.end) && !s.table.replaces(d) {
+		if d := &found[i]; overlaps(d, span{from, s.end}) && boltfile.Below(from, s.end) && !s.table.replaces(d) {
 			at := len(s.damage)
 			for at > 0 && bytes.Compare(s.damage[at-1].From, d.From) > 0 {
 				at--
@@ -168,7 +169,7 @@ func (s *stored) advance(key []byte, start bool) error {
 	if len(s.ahead) == 0 && s.more {
 		key = bytes.Clone(key)
 		if !start {
-			key = after(key)
+			key = boltfile.After(key)
 		}
 		if err := s.walkAhead(key); err != nil {
 			return err
@@ -185,9 +186,9 @@ func (s *stored) advanceMapped(from []byte, start bool) (ok bool) {
 	defer endFaults(debug.SetPanicOnFault(true), &ok)
 	var k, v []byte
 	if start {
-		k, v, ok = s.cursor.seek(from)
+		k, v, ok = s.cursor.Seek(from)
 	} else {
-		k, v, ok = s.cursor.next()
+		k, v, ok = s.cursor.Next()
 	}
 	if !ok {
 		return false
@@ -211,15 +212,15 @@ func (s *stored) walkAhead(from []byte) error {
 	var found damages
 	var ahead []pair
 	end := bytes.Clone(s.end)
-	w := walker{damaged: func(d store.Damage, _ *guess) { found = append(found, d) }}
-	w.record = func(k, v []byte) bool {
+	w := boltfile.Walker{Damaged: func(d store.Damage, _ *boltfile.Guess) { found = append(found, d) }}
+	w.Record = func(k, v []byte) bool {
 		if bytes.Compare(k, from) < 0 {
 			return true
 		}
 		ahead = append(ahead, pair{k, v})
-		return w.readBytes < walkAheadBytes && below(k, end)
+		return w.ReadBytes < walkAheadBytes && boltfile.Below(k, end)
 	}
-	if err := w.walk(&s.table.tree, from); err != nil {
+	if err := w.Walk(&s.table.Tree, from); err != nil {
 		return err
 	}
 	s.d.note(s.state, found...)
@@ -228,6 +229,6 @@ func (s *stored) walkAhead(from []byte) error {
 	if s.met == nil && len(s.damage) > known {
 		s.met = clone(&found[0])
 	}
-	s.ahead, s.more = ahead, w.ended
+	s.ahead, s.more = ahead, w.Ended
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/store"
-	bolt "go.etcd.io/bbolt"
+	"github.com/strakefs/strake/store/internal/boltfile"
 )
 
 // layer is one txg in memory.
@@ -89,8 +89,8 @@ func (d *Device) publishedLocked(l *layer, n store.Transno) {
 
 // Largest key and value. A larger key bbolt refuses; a value takes as many free pages in a row as it is long.
 const (
-	maxKeyBytes   = bolt.MaxKeySize
-	maxValueBytes = 16 << 20
+	maxKeyBytes   = boltfile.MaxKeyBytes
+	maxValueBytes = boltfile.MaxValueBytes
 )
 
 // checkSteps panics for a transaction that no commit could write: it would stop the device much later.

@@ -12,6 +12,7 @@ import (
 	"unsafe"
 
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 	"golang.org/x/sys/unix"
 )
 
@@ -23,14 +24,14 @@ const verifyStepBytes = 2 << 20
 // pass is the pages that the calls of Verify have seen, as long as they have all read one state and found no damage.
 type pass struct {
 	mu    sync.Mutex
-	state *state  // guarded by mu
-	seen  pageSet // guarded by mu
+	state *state           // guarded by mu
+	seen  boltfile.PageSet // guarded by mu
 }
 
 // VerifyBytes implements store.Verifier.
 func (d *Device) VerifyBytes() int64 {
 	s := d.readers.current.Load()
-	return int64(s.meta.pages)*pageBytes - int64(len(s.pages.free)/8)*pageBytes
+	return int64(s.meta.Pages)*pageBytes - int64(len(s.pages.Free)/8)*pageBytes
 }
 
 // Verify implements store.Verifier. A cursor is a bucket's name, a zero byte and a key.
@@ -45,7 +46,7 @@ func (d *Device) Verify(ctx context.Context, cursor []byte) (next []byte, readBy
 		if err != nil {
 			return nil, 0, err
 		}
-		v := verification{d: d, state: s, seen: pageSet{}}
+		v := verification{d: d, state: s, seen: boltfile.PageSet{}}
 		err = v.run(cursor)
 		d.readers.give(s)
 		if err != nil {
@@ -66,7 +67,7 @@ func (d *Device) Verify(ctx context.Context, cursor []byte) (next []byte, readBy
 func (d *Device) rescue(s *state, cause string) error {
 	d.writeMu.Lock()
 	defer d.writeMu.Unlock()
-	if d.Err() != nil || d.writeFailed || d.readers.current.Load().pages.file != s.pages.file {
+	if d.Err() != nil || d.writeFailed || d.readers.current.Load().pages.File != s.pages.File {
 		return d.Err()
 	}
 	if availBytes(d.o.Dir) < d.o.Reserve+d.dbBytes.Load() {
@@ -84,11 +85,11 @@ func (d *Device) rescue(s *state, cause string) error {
 type verification struct {
 	d     *Device
 	state *state
-	disk  *pager
+	disk  *boltfile.Pager
 
 	next      []byte
 	readBytes int64
-	seen      pageSet
+	seen      boltfile.PageSet
 	found     damages
 	// rescue says that a rebuild would save something: the damage is not in the tables, or not in the host's cache.
 	rescue bool
@@ -96,14 +97,14 @@ type verification struct {
 
 func (v *verification) run(cursor []byte) error {
 	s := v.state
-	v.disk = s.pages.unmapped()
-	file := s.pages.file.(*os.File)
+	v.disk = s.pages.Unmapped()
+	file := s.pages.File.(*os.File)
 	if v.d.o.ReadOnly && len(cursor) == 0 {
 		_ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED) // Nothing has written since, and cached reads are much faster.
 	} else if !v.d.o.ReadOnly {
 		if f, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", file.Fd()), os.O_RDONLY|unix.O_DIRECT, 0); err == nil {
 			defer f.Close()
-			v.disk.file = uncached{f, file}
+			v.disk.File = uncached{f, file}
 		}
 	}
 	if len(cursor) == 0 {
@@ -112,7 +113,7 @@ func (v *verification) run(cursor []byte) error {
 		}
 	}
 	first, from, _ := bytes.Cut(cursor, []byte{0})
-	for name := range s.catalog.all() {
+	for name := range s.catalog.All() {
 		if c := bytes.Compare(name, first); c < 0 {
 			continue
 		} else if c > 0 {
@@ -128,8 +129,8 @@ func (v *verification) run(cursor []byte) error {
 // root checks the pages above the buckets. Those of a device that only reads were checked when it was opened.
 func (v *verification) root() error {
 	s := v.state
-	_, v.seen, _ = readCatalog(v.disk, s.meta.root)
-	v.seen.add(s.meta.freelist, uint64(len(s.freePages)/pageBytes))
+	_, v.seen, _ = boltfile.ReadCatalog(v.disk, s.meta.Root)
+	v.seen.Add(s.meta.Freelist, uint64(len(s.freePages)/pageBytes))
 	v.readBytes += 3*pageBytes + int64(len(s.freePages))
 	if v.d.o.ReadOnly {
 		return nil
@@ -137,26 +138,26 @@ func (v *verification) root() error {
 	v.d.writeMu.Lock() // Commits overwrite the meta pages.
 	defer v.d.writeMu.Unlock()
 	current := v.d.readers.current.Load()
-	if v.d.Err() != nil || v.d.writeFailed || current.pages.file != s.pages.file {
+	if v.d.Err() != nil || v.d.writeFailed || current.pages.File != s.pages.File {
 		return v.d.Err()
 	}
-	disk := pager{file: v.disk.file, count: current.pages.count}
+	disk := boltfile.Pager{File: v.disk.File, Count: current.pages.Count}
 	err := current.checkRoot(&disk)
 	if err == nil {
-		var free page
-		if free, _, err = disk.readFreelist(current.meta); isFlaw(err) || err == nil && !bytes.Equal(free, current.freePages) {
-			err = flaw("the list of free pages of " + dbName + " is damaged")
+		var free boltfile.Page
+		if free, _, err = disk.ReadFreelist(current.meta); boltfile.IsFlaw(err) || err == nil && !bytes.Equal(free, current.freePages) {
+			err = boltfile.Flaw("the list of free pages of " + dbName + " is damaged")
 		}
 	}
-	if isFlaw(err) {
+	if boltfile.IsFlaw(err) {
 		v.found, v.rescue = append(v.found, store.Damage{Cause: err.Error()}), true
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	metas, err := readMetas(&disk)
-	if err == nil && len(metas.valid) < 2 {
+	metas, err := boltfile.ReadMetas(&disk)
+	if err == nil && len(metas.Valid) < 2 {
 		logDamage(v.d.o, damages{{Cause: "the older meta page of " + dbName + " is damaged; it is written anew"}})
 		if err = v.d.repeatLocked(); err != nil {
 			v.d.stop(err)
@@ -169,33 +170,33 @@ func (v *verification) root() error {
 func (v *verification) bucket(name string, from []byte) error {
 	t := v.state.bucket(name)
 	var found damages
-	w := walker{damaged: func(d store.Damage, _ *guess) { found = append(found, d) }}
+	w := boltfile.Walker{Damaged: func(d store.Damage, _ *boltfile.Guess) { found = append(found, d) }}
 	var end []byte
-	w.record = func(key, _ []byte) bool {
-		if v.readBytes+w.readBytes >= verifyStepBytes && bytes.Compare(key, from) > 0 {
+	w.Record = func(key, _ []byte) bool {
+		if v.readBytes+w.ReadBytes >= verifyStepBytes && bytes.Compare(key, from) > 0 {
 			end = key
 		}
 		return end == nil
 	}
-	t.pages = v.disk
-	if err := w.walk(t, from); err != nil {
+	t.Pages = v.disk
+	if err := w.Walk(t, from); err != nil {
 		return err
 	}
-	v.readBytes += w.readBytes
-	v.seen.addAll(w.seen)
+	v.readBytes += w.ReadBytes
+	v.seen.AddAll(w.Seen)
 	v.found = append(v.found, found...)
 	if end != nil {
-		v.next = append(after([]byte(name)), end...)
+		v.next = append(boltfile.After([]byte(name)), end...)
 	}
-	if len(w.conflicts) > 0 { // A commit could overwrite the page.
-		v.found, v.rescue = append(v.found, store.Damage{Cause: fmt.Sprintf("page %d of %s %v", w.conflicts[0], dbName, flawFree)}), true
+	if len(w.Conflicts) > 0 { // A commit could overwrite the page.
+		v.found, v.rescue = append(v.found, store.Damage{Cause: fmt.Sprintf("page %d of %s %v", w.Conflicts[0], dbName, boltfile.FlawFree)}), true
 	}
 	if len(found) == 0 || v.d.o.ReadOnly {
 		return nil
 	}
 	cached := 0
-	w = walker{record: func(key, _ []byte) bool { return below(key, end) }, damaged: func(store.Damage, *guess) { cached++ }}
-	err := w.walk(v.state.bucket(name), from)
+	w = boltfile.Walker{Record: func(key, _ []byte) bool { return boltfile.Below(key, end) }, Damaged: func(store.Damage, *boltfile.Guess) { cached++ }}
+	err := w.Walk(v.state.bucket(name), from)
 	v.rescue = v.rescue || cached < len(found) || !strings.HasPrefix(name, bucketOf(""))
 	return err
 }
@@ -206,18 +207,18 @@ func (p *pass) account(v *verification, first bool) {
 	defer p.mu.Unlock()
 	s := v.state
 	if first {
-		p.state, p.seen = s, pageSet{}
+		p.state, p.seen = s, boltfile.PageSet{}
 	}
-	if p.state != s || len(v.found) > 0 || s.pages.free == nil {
+	if p.state != s || len(v.found) > 0 || s.pages.Free == nil {
 		p.state, p.seen = nil, nil
 		return
 	}
-	p.seen.addAll(v.seen)
+	p.seen.AddAll(v.seen)
 	if v.next != nil {
 		return
 	}
-	for id := uint64(2); id < s.pages.count; id++ {
-		if !p.seen.has(id) && !s.pages.free.has(id) {
+	for id := uint64(2); id < s.pages.Count; id++ {
+		if !p.seen.Has(id) && !s.pages.Free.Has(id) {
 			v.found = append(v.found, store.Damage{Cause: fmt.Sprintf("page %d of %s is neither in use nor free", id, dbName)})
 			break
 		}

@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 	bolt "go.etcd.io/bbolt"
 )
 
@@ -18,36 +19,36 @@ type writer struct {
 	values   arena
 	progress *activity
 	// checked is the pages that guards have found sound, and dropped the damage that they have removed.
-	checked     pageSet
+	checked     boltfile.PageSet
 	dropped     damages
 	lostChanged bool
 }
 
 // open returns a guard for a bucket, which it creates if need be.
-func (w *writer) open(t *tree, table string) (*guard, error) {
-	g := &guard{w: w, table: table}
-	g.name, g.cursor.tree = t.name, t
-	if _, err := t.root(); err != nil {
+func (w *writer) open(t *boltfile.Tree, table string) (*guard, error) {
+	g := &guard{w: w, table: table, pages: boltfile.NewGuard(t, w.checked)}
+	g.name = t.Name
+	if _, err := t.Root(); err != nil {
 		return nil, g.unsound()
 	}
 	var err error
-	g.sink, err = openSink(w.tx, t.name, w.summed, &w.values)
+	g.sink, err = openSink(w.tx, t.Name, w.summed, &w.values)
 	return g, err
 }
 
 // openTable is open for a table.
 func (w *writer) openTable(t store.Table) (*guard, error) {
 	tb := &w.before.tables[t]
-	g, err := w.open(&tb.tree, tb.table)
+	g, err := w.open(&tb.Tree, tb.table)
 	if err == nil {
-		g.cursor.height = &w.before.heights[t]
+		g.pages.CacheHeight(&w.before.heights[t])
 	}
 	return g, err
 }
 
 func (w *writer) putRecord(bucket, key string, value []byte) error {
 	t := w.before.bucket(bucket)
-	if value == nil && t.header == nil {
+	if value == nil && t.Header == nil {
 		return nil
 	}
 	g, err := w.open(t, "")
@@ -94,12 +95,12 @@ func (d *Device) updateLocked(fn func(*writer) error) error {
 
 func (d *Device) tryUpdateLocked(fn func(*writer) error) error {
 	before, db := d.readers.current.Load(), d.db.Load()
-	w := &writer{state: before.successor(), before: before, checked: pageSet{}, progress: &d.commits}
+	w := &writer{state: before.successor(), before: before, checked: boltfile.PageSet{}, progress: &d.commits}
 	if err := d.transact(w, fn); err != nil {
 		before.unpin()
 		return err
 	}
-	if err := w.loadCommit(*before.pages, before.meta.txid+1); err != nil {
+	if err := w.loadCommit(*before.pages, before.meta.TxID+1); err != nil {
 		return err
 	}
 	stats := db.Stats()
@@ -119,7 +120,7 @@ func (d *Device) transact(w *writer, fn func(*writer) error) error {
 	if err := unsoundOnPanic(func() error { return w.before.checkRoot(w.before.pages) }); err != nil {
 		return fmt.Errorf("%w: %w", errUnsound, err)
 	}
-	_, _ = w.before.pages.read(0, 2) // bbolt looks at the older meta page too.
+	_, _ = w.before.pages.Read(0, 2) // bbolt looks at the older meta page too.
 	db := d.db.Load()
 	d.broken = true // unless Update returns
 	return unsoundOnPanic(func() error {
@@ -151,7 +152,7 @@ func unsoundOnPanic(fn func() error) (err error) {
 }
 
 // loadCommit completes a state from the commit that has just been written.
-func (s *state) loadCommit(pages pager, txid uint64) (err error) {
+func (s *state) loadCommit(pages boltfile.Pager, txid uint64) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
@@ -161,38 +162,38 @@ func (s *state) loadCommit(pages pager, txid uint64) (err error) {
 			err = fmt.Errorf("%w: what was just written is not there: %w", ErrCorrupt, err)
 		}
 	}()
-	pages.count = 2
-	p, err := pages.read(txid%2, 1)
+	pages.Count = 2
+	p, err := pages.Read(txid%2, 1)
 	if err != nil {
 		return err
 	}
-	m, ok := parseMeta(p)
-	if !ok || m.txid != txid {
-		return flawHeader
+	m, ok := boltfile.ParseMeta(p)
+	if !ok || m.TxID != txid {
+		return boltfile.FlawHeader
 	}
 	return s.load(pages, m)
 }
 
 // checkRoot compares the state with the pages that every transaction of bbolt relies on.
-func (s *state) checkRoot(pages *pager) error {
-	p, err := pages.read(s.meta.txid%2, 1)
+func (s *state) checkRoot(pages *boltfile.Pager) error {
+	p, err := pages.Read(s.meta.TxID%2, 1)
 	if err == nil {
-		if m, ok := parseMeta(p); !ok || m != s.meta {
-			err = flawHeader
+		if m, ok := boltfile.ParseMeta(p); !ok || m != s.meta {
+			err = boltfile.FlawHeader
 		}
 	}
 	if err != nil {
 		return fmt.Errorf("the newer meta page of %s %w", dbName, err)
 	}
-	if p, err = pages.read(s.meta.freelist, 1); err == nil && !bytes.HasPrefix(s.freePages, p[:pageHeaderBytes]) {
-		err = flawHeader
+	if p, err = pages.Read(s.meta.Freelist, 1); err == nil && !bytes.HasPrefix(s.freePages, p[:boltfile.PageHeaderBytes]) {
+		err = boltfile.FlawHeader
 	}
 	if err != nil {
 		return fmt.Errorf("the list of free pages of %s %w", dbName, err)
 	}
-	c, _, err := readCatalog(pages, s.meta.root)
+	c, _, err := boltfile.ReadCatalog(pages, s.meta.Root)
 	if err == nil && !bytes.Equal(c, s.catalog) {
-		err = flawLayout
+		err = boltfile.FlawLayout
 	}
 	if err != nil {
 		return fmt.Errorf("the root page of %s %w", dbName, err)
@@ -219,5 +220,5 @@ func (d *Device) takeFigures(s *state) {
 		size += s.tables[i].bytes
 	}
 	d.journalBytes.Store(int64(size))
-	d.dbBytes.Store(int64(s.meta.pages) * pageBytes)
+	d.dbBytes.Store(int64(s.meta.Pages) * pageBytes)
 }

@@ -1,11 +1,11 @@
-package boltdev
+package boltfile
 
 import (
 	"bytes"
 	"sync/atomic"
 )
 
-// cursor reads a mapped tree without allocating, and checks only what its result depends on:
+// Cursor reads a mapped tree without allocating, and checks only what its result depends on:
 //
 //   - every page on its path is framed and not free, and begins with its parent's key;
 //   - a record that it returns passes its checksum;
@@ -13,22 +13,22 @@ import (
 //
 // A method that returns false has met something wrong. The cursor is useless then, and a walker finds out what is lost.
 // The caller must recover from faults.
-type cursor struct {
-	tree   *tree
-	height *atomic.Int32 // remembers tree.height plus one; may be nil
+type Cursor struct {
+	Tree   *Tree
+	Height *atomic.Int32 // remembers Tree.Height plus one; may be nil
 	path   [maxDepth]frame
 	depth  int // of the leaf
 }
 
 // frame is a page on a cursor's path, and the element that the path goes through.
 type frame struct {
-	page page
+	page Page
 	at   int
 }
 
 // descend goes to the first element not below key in the leaf where key belongs. That may be the leaf's end.
-func (c *cursor) descend(key []byte) (exact, ok bool) {
-	root, err := c.tree.root()
+func (c *Cursor) descend(key []byte) (exact, ok bool) {
+	root, err := c.Tree.Root()
 	if err != nil {
 		return false, false
 	}
@@ -36,7 +36,7 @@ func (c *cursor) descend(key []byte) (exact, ok bool) {
 	for c.depth = 0; ; c.depth++ {
 		f := &c.path[c.depth]
 		f.at, exact = f.page.search(key)
-		if f.page.leaf() {
+		if f.page.Leaf() {
 			return exact, true
 		}
 		if !exact && f.at > 0 {
@@ -49,10 +49,10 @@ func (c *cursor) descend(key []byte) (exact, ok bool) {
 }
 
 // enter puts the child that a branch on the path stands on below it.
-func (c *cursor) enter(level int) bool {
+func (c *Cursor) enter(level int) bool {
 	f := &c.path[level]
-	p, err := c.tree.pages.load(f.page.child(f.at))
-	if err != nil || level+1 == maxDepth || !p.beginsWith(f.page.key(f.at)) {
+	p, err := c.Tree.Pages.Load(f.page.Child(f.at))
+	if err != nil || level+1 == maxDepth || !p.BeginsWith(f.page.Key(f.at)) {
 		return false
 	}
 	c.path[level+1] = frame{page: p}
@@ -60,34 +60,34 @@ func (c *cursor) enter(level int) bool {
 }
 
 // sidestep replaces the path's page on a level by its neighbour: by is 1 for the next one, -1 for the one before. The path below is void then.
-func (c *cursor) sidestep(level, by int) (moved, ok bool) {
+func (c *Cursor) sidestep(level, by int) (moved, ok bool) {
 	up := level - 1
-	for up >= 0 && (c.path[up].at+by < 0 || c.path[up].at+by >= c.path[up].page.count()) {
+	for up >= 0 && (c.path[up].at+by < 0 || c.path[up].at+by >= c.path[up].page.Count()) {
 		up--
 	}
 	if up < 0 {
 		return false, true
 	}
 	for c.path[up].at += by; up < level; up++ {
-		if !c.enter(up) || c.path[up+1].page.leaf() != (up+1 == c.depth) {
+		if !c.enter(up) || c.path[up+1].page.Leaf() != (up+1 == c.depth) {
 			return false, false
 		}
 		if by < 0 {
 			f := &c.path[up+1]
-			f.at = f.page.count() - 1
+			f.at = f.page.Count() - 1
 		}
 	}
 	return true, true
 }
 
-// seek returns the first record not below key; a nil k is the end.
-func (c *cursor) seek(key []byte) (k, v []byte, ok bool) {
+// Seek returns the first record not below key; a nil k is the end.
+func (c *Cursor) Seek(key []byte) (k, v []byte, ok bool) {
 	exact, ok := c.descend(key)
 	if !ok {
 		return nil, nil, false
 	}
 	if f := &c.path[c.depth]; !exact && f.at > 0 {
-		if _, _, ok := c.tree.record(f.page, f.at-1); !ok || !f.page.follows(f.at-1) {
+		if _, _, ok := c.Tree.Record(f.page, f.at-1); !ok || !f.page.follows(f.at-1) {
 			return nil, nil, false
 		}
 	}
@@ -95,36 +95,49 @@ func (c *cursor) seek(key []byte) (k, v []byte, ok bool) {
 	return k, v, ok && (k == nil || exact || bytes.Compare(k, key) > 0)
 }
 
-// next returns the record behind the one that was returned last.
-func (c *cursor) next() (k, v []byte, ok bool) {
+// Next returns the record behind the one that was returned last.
+func (c *Cursor) Next() (k, v []byte, ok bool) {
 	f := &c.path[c.depth]
-	last := f.page.key(f.at)
+	last := f.page.Key(f.at)
 	f.at++
 	k, v, ok = c.current()
 	return k, v, ok && (k == nil || bytes.Compare(k, last) > 0)
 }
 
 // current returns the record that the cursor stands on, or from a leaf's end the first of the next leaf.
-func (c *cursor) current() (k, v []byte, ok bool) {
+func (c *Cursor) current() (k, v []byte, ok bool) {
 	f := &c.path[c.depth]
-	if f.at == f.page.count() {
+	if f.at == f.page.Count() {
 		if moved, ok := c.sidestep(c.depth, 1); !moved {
 			return nil, nil, ok && c.deepEnough()
 		}
 	}
-	k, v, ok = c.tree.record(f.page, f.at)
+	k, v, ok = c.Tree.Record(f.page, f.at)
 	return k, v, ok && f.page.follows(f.at)
 }
 
 // deepEnough reports whether the leaf lies as deep as the tree's first.
-func (c *cursor) deepEnough() bool {
+func (c *Cursor) deepEnough() bool {
 	switch {
 	case c.depth == 0:
 		return true
-	case c.height == nil:
-		return c.depth >= c.tree.height()
-	case c.height.Load() == 0:
-		c.height.Store(int32(c.tree.height()) + 1)
+	case c.Height == nil:
+		return c.depth >= c.Tree.Height()
+	case c.Height.Load() == 0:
+		c.Height.Store(int32(c.Tree.Height()) + 1)
 	}
-	return c.depth+1 >= int(c.height.Load())
+	return c.depth+1 >= int(c.Height.Load())
+}
+
+// bounds returns the range of keys that belong in the path's page on a level. A nil to is the tree's end.
+func (c *Cursor) bounds(level int) (from, to []byte) {
+	for _, f := range c.path[:level] {
+		if f.at > 0 {
+			from = f.page.Key(f.at)
+		}
+		if f.at+1 < f.page.Count() {
+			to = f.page.Key(f.at + 1)
+		}
+	}
+	return from, to
 }

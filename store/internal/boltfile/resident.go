@@ -1,4 +1,4 @@
-package boltdev
+package boltfile
 
 import (
 	"os"
@@ -44,11 +44,11 @@ func (r *residency) expire() {
 }
 
 // populate waits until n pages from id on can be read from the map without the disk.
-func (p *pager) populate(id, n uint64) error {
-	start := id * pageBytes &^ uint64(os.Getpagesize()-1)
-	if unix.Madvise(p.mapped[start:(id+n)*pageBytes], unix.MADV_POPULATE_READ) != nil {
+func (p *Pager) populate(id, n uint64) error {
+	start := id * PageBytes &^ uint64(os.Getpagesize()-1)
+	if unix.Madvise(p.Mapped[start:(id+n)*PageBytes], unix.MADV_POPULATE_READ) != nil {
 		// A read tells what is wrong. Before Linux 5.14 nothing is, and it fills the page cache.
-		if _, err := p.unmapped().read(id, n); err != nil {
+		if _, err := p.Unmapped().Read(id, n); err != nil {
 			return err
 		}
 	}
@@ -58,8 +58,8 @@ func (p *pager) populate(id, n uint64) error {
 	return nil
 }
 
-// readMapped is read from the map. Precondition: the pages exist.
-func (p *pager) readMapped(id, n uint64) (page, error) {
+// readMapped is Read from the map. Precondition: the pages exist.
+func (p *Pager) readMapped(id, n uint64) (Page, error) {
 	for i := id; i < id+n && p.resident != nil; i++ {
 		if p.resident.has(i) {
 			continue
@@ -68,5 +68,5 @@ func (p *pager) readMapped(id, n uint64) (page, error) {
 			return nil, err
 		}
 	}
-	return p.mapped[id*pageBytes : (id+n)*pageBytes], nil
+	return p.Mapped[id*PageBytes : (id+n)*PageBytes], nil
 }
