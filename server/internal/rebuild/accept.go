@@ -20,7 +20,8 @@ import (
 
 // This file decides on the outdated objects that an OST offers after an administrator's outdated=accept.
 //
-// Invariant: an outdated copy is served again only after every other copy in sync has been seen, and all but the newest are stale.
+// Invariant: an outdated copy is served again only after every other copy in sync has been seen, and all but the newest
+// are stale.
 // Invariant: it is served, and so overwrites the stale copies, only if none of those may be newer, or if it is preferred.
 // Invariant: it then has the size that the MDT knows, if the MDT knows one.
 
@@ -75,8 +76,8 @@ func newestCopy(copies []agedCopy) (agedCopy, error) {
 	return agedCopy{}, errOrderUnknown
 }
 
-// losingCopies returns the outdated copies other than the newest copy that has data. A copy on a lost OST loses too, since it would differ if
-// the OST returned. Where no copy has data, none loses.
+// losingCopies returns the outdated copies other than the newest copy that has data. A copy on a lost OST loses too,
+// since it would differ if the OST returned. Where no copy has data, none loses.
 func losingCopies(copies []agedCopy) (losers []agedCopy, err error) {
 	withData := slices.DeleteFunc(slices.Clone(copies), func(c agedCopy) bool { return !c.hasData() })
 	if len(withData) == 0 {
@@ -95,7 +96,7 @@ func losingCopies(copies []agedCopy) (losers []agedCopy, err error) {
 }
 
 // decideOffer accepts or declines each object that the OST offers.
-func (l *link) decideOffer(objects []*wirepb.Object) error {
+func (rs *restorer) decideOffer(ctx context.Context, l *link, objects []*wirepb.Object) error {
 	var all errgroup.Group
 	all.SetLimit(decideAtOnce)
 	for _, object := range objects {
@@ -103,22 +104,22 @@ func (l *link) decideOffer(objects []*wirepb.Object) error {
 			f := fid.FID{Seq: fid.Seq(object.OwnerSeq), OID: object.OwnerOid}
 			offered := layout.Stripe{OST: l.Index(), Object: fid.ObjectID{Group: object.Group, ID: object.Id}}
 			verb := wirepb.HealRequest_ACCEPT
-			if err := l.h.keepNewest(l.h.ctx, f, offered); err != nil {
-				l.h.o.Log.Warn("an outdated object stays refused", "fid", f.String(), "ost", l.Name(), "err", err)
+			if err := rs.keepNewest(ctx, f, offered); err != nil {
+				rs.log.Warn("an outdated object stays refused", "fid", f.String(), "ost", l.Name(), "err", err)
 				verb = wirepb.HealRequest_DECLINE
 			}
 			_, _, err := l.heal(&wirepb.HealRequest{Verb: verb, Object: object})
-			l.h.consider(f, func(j *job) { j.retry = [stepCount]backoff{} }) // What has failed on the outdated object may succeed now.
+			rs.retryNow(f) // What has failed on the outdated object may succeed now.
 			return err
 		})
 	}
 	return all.Wait()
 }
 
-// keepNewest leaves in sync only the newest copies of the stripe that the offered object belongs to. It then has the stripe's other outdated
-// objects accepted, so that the newest is served and the stale ones can be overwritten.
-func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Stripe) error {
-	file, err := h.o.Files.File(f)
+// keepNewest leaves in sync only the newest copies of the stripe that the offered object belongs to. It then has the
+// stripe's other outdated objects accepted, so that the newest is served and the stale ones can be overwritten.
+func (rs *restorer) keepNewest(ctx context.Context, f fid.FID, offered layout.Stripe) error {
+	file, err := rs.files.File(f)
 	if errors.Is(err, heal.ErrGone) {
 		return nil
 	}
@@ -126,19 +127,19 @@ func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Strip
 		return err
 	}
 	if c, shard := file.Layout.FindCopy(offered); c != nil && c.Coded() && inSync(*shard) {
-		return h.acceptShard(ctx, file, c, *shard)
+		return rs.acceptShard(ctx, file, c, *shard)
 	}
 	component, inSyncCopies, staleCopies := stripeOf(&file.Layout, offered)
 	if !slices.ContainsFunc(inSyncCopies, func(c layout.Copy) bool { return c.Stripe == offered }) {
 		return nil
 	}
-	copies, err := h.ageAll(inSyncCopies)
+	copies, err := rs.ageAll(inSyncCopies)
 	if err != nil {
 		return err
 	}
 	losers, err := losingCopies(copies)
 	if errors.Is(err, errOrderUnknown) {
-		if err := h.digestAll(copies); err != nil {
+		if err := rs.digestAll(copies); err != nil {
 			return err
 		}
 		losers, err = losingCopies(copies)
@@ -147,24 +148,24 @@ func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Strip
 		return err
 	}
 	kept := slices.DeleteFunc(slices.Clone(copies), func(c agedCopy) bool { return slices.Contains(losers, c) })
-	if err := h.checkStaleCopies(kept, staleCopies); err != nil {
+	if err := rs.checkStaleCopies(kept, staleCopies); err != nil {
 		return err
 	}
 	if len(losers) > 0 {
-		_, err = h.o.Files.Change(ctx, f, func(now *heal.File) error { return makeStale(&now.Layout, copies, losers) })
+		_, err = rs.files.Change(ctx, f, func(now *heal.File) error { return makeStale(&now.Layout, copies, losers) })
 		if err != nil {
 			return err
 		}
 	}
 	// After the losers are stale: the size of a copy in sync takes part in a later attempt's choice.
 	if file.SizeValid && !file.Writers {
-		if err := h.resizeOutdated(kept, component.ObjectSize(copies[0].Index, file.Size)); err != nil {
+		if err := rs.resizeOutdated(kept, component.ObjectSize(copies[0].Index, file.Size)); err != nil {
 			return err
 		}
 	}
 	for _, c := range copies {
 		if c.outdated && c.Stripe != offered {
-			if _, err := h.ask(c.Stripe, wirepb.HealRequest_ACCEPT); err != nil {
+			if _, err := rs.send(c.Stripe, wirepb.HealRequest_ACCEPT); err != nil {
 				return err
 			}
 		}
@@ -195,27 +196,29 @@ func stripeOf(l *layout.Layout, object layout.Stripe) (component *layout.Compone
 	return nil, nil, nil
 }
 
-// checkStaleCopies fails if a stale copy may be newer than the copies that are kept. It is the case when an OST is put
-// back to a time before the other copy went stale. That copy is never chosen, since a resync may have half overwritten it.
-func (h *Healer) checkStaleCopies(kept []agedCopy, stale []layout.Copy) error {
+// checkStaleCopies fails if a stale copy may be newer than the copies that are kept. It is the case when an OST is
+// rolled back to a time before the other copy went stale. That copy is never chosen, since a resync may have half
+// overwritten it.
+func (rs *restorer) checkStaleCopies(kept []agedCopy, stale []layout.Copy) error {
 	isCurrent := func(c agedCopy) bool { return !c.outdated && c.hasData() }
 	isPreferred := func(c agedCopy) bool { return c.preferred }
 	if slices.ContainsFunc(kept, isCurrent) || slices.ContainsFunc(kept, isPreferred) {
 		return nil
 	}
-	rivals, err := h.ageAll(stale)
+	rivals, err := rs.ageAll(stale)
 	if err != nil {
 		return err
 	}
 	newest := slices.IndexFunc(kept, agedCopy.hasData)
 	for _, rival := range rivals {
-		if !rival.hasData() || rival.size == 0 && rival.mtime == (attr.Time{}) {
+		neverWritten := rival.size == 0 && rival.mtime == (attr.Time{})
+		if !rival.hasData() || neverWritten {
 			continue
 		}
 		if newest >= 0 {
 			pair := []agedCopy{kept[newest], rival}
 			if pair[0].mtime == pair[1].mtime {
-				if err := h.digestAll(pair); err != nil {
+				if err := rs.digestAll(pair); err != nil {
 					return err
 				}
 			}
@@ -228,9 +231,9 @@ func (h *Healer) checkStaleCopies(kept []agedCopy, stale []layout.Copy) error {
 	return nil
 }
 
-// resizeOutdated gives those of the kept copies that are outdated the stripe's size. Otherwise the file would have the MDT's
-// size until a client asks the objects, and then jump to theirs.
-func (h *Healer) resizeOutdated(kept []agedCopy, size uint64) error {
+// resizeOutdated gives those of the kept copies that are outdated the stripe's size. Otherwise the file would have the
+// MDT's size until a client asks the objects, and then jump to theirs.
+func (rs *restorer) resizeOutdated(kept []agedCopy, size uint64) error {
 	for _, c := range kept {
 		if !c.outdated || !c.hasData() || c.size == size {
 			continue
@@ -240,11 +243,11 @@ func (h *Healer) resizeOutdated(kept []agedCopy, size uint64) error {
 			Object: &wirepb.Object{Group: c.Object.Group, Id: c.Object.ID},
 			Start:  size, MtimeSec: c.mtime.Sec, MtimeNsec: c.mtime.Nsec,
 		}
-		if _, _, err := h.link(c.OST).heal(request); err != nil {
+		if _, _, err := rs.osts.link(c.OST).heal(request); err != nil {
 			return err
 		}
 		// Before the object is accepted, or a crash could undo the size alone.
-		if err := h.link(c.OST).commit(); err != nil {
+		if err := rs.osts.link(c.OST).commit(); err != nil {
 			return err
 		}
 	}
@@ -252,9 +255,9 @@ func (h *Healer) resizeOutdated(kept []agedCopy, size uint64) error {
 }
 
 // ageAll describes some copies. It fails if the OST of one is down, and not lost.
-func (h *Healer) ageAll(copies []layout.Copy) (aged []agedCopy, err error) {
+func (rs *restorer) ageAll(copies []layout.Copy) (aged []agedCopy, err error) {
 	for _, c := range copies {
-		ost := h.view.Load().osts[c.OST]
+		ost := rs.osts.view.Load().osts[c.OST]
 		if !ost.up && ost.deactivated {
 			aged = append(aged, agedCopy{Copy: c, lost: true})
 			continue
@@ -262,7 +265,7 @@ func (h *Healer) ageAll(copies []layout.Copy) (aged []agedCopy, err error) {
 		if !ost.ready {
 			return nil, fmt.Errorf("OST %d, which has mirror %d, is down or in recovery", c.OST, c.Mirror)
 		}
-		r, err := h.ask(c.Stripe, wirepb.HealRequest_AGE)
+		r, err := rs.send(c.Stripe, wirepb.HealRequest_AGE)
 		if err != nil {
 			return nil, err
 		}
@@ -276,7 +279,7 @@ func (h *Healer) ageAll(copies []layout.Copy) (aged []agedCopy, err error) {
 
 // digestAll sets the digest of each copy that has data. The copies are read range by range in turn, so that the
 // OST whose command waits sees progress throughout.
-func (h *Healer) digestAll(copies []agedCopy) error {
+func (rs *restorer) digestAll(copies []agedCopy) error {
 	hashes := map[*agedCopy]hash.Hash{}
 	for i, c := range copies {
 		if c.hasData() {
@@ -288,7 +291,7 @@ func (h *Healer) digestAll(copies []agedCopy) error {
 		for c, sum := range hashes {
 			object := &wirepb.Object{Group: c.Object.Group, Id: c.Object.ID}
 			request := &wirepb.HealRequest{Verb: wirepb.HealRequest_DIGEST_OUTDATED, Object: object, Start: start}
-			reply, _, err := h.link(c.OST).heal(request)
+			reply, _, err := rs.osts.link(c.OST).heal(request)
 			if err != nil {
 				return err
 			}
@@ -309,14 +312,15 @@ func (h *Healer) digestAll(copies []agedCopy) error {
 	return nil
 }
 
-// ask sends a verb about an object. Precondition: its OST is or was in a view.
-func (h *Healer) ask(s layout.Stripe, verb wirepb.HealRequest_Verb) (*wirepb.HealReply, error) {
+// send sends a verb about an object. Precondition: its OST is or was in a view.
+func (rs *restorer) send(s layout.Stripe, verb wirepb.HealRequest_Verb) (*wirepb.HealReply, error) {
 	object := &wirepb.Object{Group: s.Object.Group, Id: s.Object.ID}
-	reply, _, err := h.link(s.OST).heal(&wirepb.HealRequest{Verb: verb, Object: object})
+	reply, _, err := rs.osts.link(s.OST).heal(&wirepb.HealRequest{Verb: verb, Object: object})
 	return reply, err
 }
 
-// makeStale makes the losers among the copies that were seen stale, unless one that is to stay has left or fallen out of sync since.
+// makeStale makes the losers among the copies that were seen stale, unless one that is to stay has left or fallen out
+// of sync since.
 func makeStale(l *layout.Layout, seen, losers []agedCopy) error {
 	for _, c := range seen {
 		_, listed := l.FindCopy(c.Stripe)

@@ -9,11 +9,13 @@ import (
 
 const (
 	blockBytes = wire.SumPage
-	// rangeBytes is how much of a stripe is held at a time: one request's worth, so that applications wait for milliseconds.
+	// rangeBytes is how much of a stripe is held at a time: one request's worth, so that applications wait for
+	// milliseconds.
 	rangeBytes = wire.BulkMax
 )
 
-// blockMap is what one copy holds in a range. Blocks behind its end are holes, and without digests only the kinds are known.
+// blockMap is what one copy holds in a range. Blocks behind its end are holes, and without digests only the kinds are
+// known.
 type blockMap struct {
 	kinds   []wire.BlockKind
 	digests []uint64

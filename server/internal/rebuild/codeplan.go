@@ -12,16 +12,19 @@ import (
 
 // coding is what decides, besides the layout and the view, whether a file's components are coded or thawed.
 type coding struct {
-	// automatic says that files may be coded without a user's request. Those are due that have been cold since coldBefore.
+	// automatic says that files may be coded without a user's request. Those are due that have been cold since
+	// coldBefore.
 	automatic  bool
 	coldBefore int64
-	// requested says that a user waits for the file. thawed says that one of its present writers has had a component thawed.
+	// requested says that a user waits for the file. thawed says that one of its present writers has had a component
+	// thawed.
 	requested, thawed bool
 	// heldBack are the components of which a snapshot has other bytes, and thaw those that a writer waits for.
 	heldBack, thaw []uint32
 }
 
-// shardsOf iterates over the objects of coded components, each as a stripe with one mirror. Parity that is lost has no copy.
+// shardsOf iterates over the objects of coded components, each as a stripe with one mirror. Parity that is lost has no
+// copy.
 func shardsOf(l *layout.Layout) iter.Seq[stripe] {
 	return func(yield func(stripe) bool) {
 		for i := range l.Components {
@@ -129,7 +132,7 @@ func (x situation) isDue(place int) bool {
 	l := &x.file.Layout
 	c := &l.Components[place]
 	switch {
-	case !c.AwaitsCoding(), slices.Contains(x.coding.heldBack, c.ID), x.doubted(), !x.carries(c):
+	case !c.AwaitsCoding(), slices.Contains(x.coding.heldBack, c.ID), x.needsVerification(), !x.carries(c):
 		return false
 	case x.coding.requested && !x.file.Writers:
 		return true
@@ -138,16 +141,20 @@ func (x situation) isDue(place int) bool {
 	case !l.Unsettled && int64(l.ColdSince) <= x.coding.coldBefore:
 		return true
 	}
-	// A file that is larger than its mirrors' room has to be coded behind its writer. One that is overwritten would only be thawed again.
-	behindWriter := !x.coding.thawed && slices.ContainsFunc(l.Components[place+1:], func(c layout.Component) bool { return len(c.Stripes) > 0 })
+	// A file that is larger than its mirrors' room has to be coded behind its writer. One that is overwritten would
+	// only be thawed again.
+	behindWriter := !x.coding.thawed && slices.ContainsFunc(l.Components[place+1:], func(c layout.Component) bool {
+		return len(c.Stripes) > 0
+	})
 	return x.lacksRoom(c, space.Short) && (!x.file.Writers || behindWriter)
 }
 
-// keptCopies chooses the copy that each stripe of a set keeps, all in different failure domains. If there is no such choice, it returns the
-// domains of as many as it could choose, and a stripe that is left over.
+// keptCopies chooses the copy that each stripe of a set keeps, all in different failure domains. If there is no such
+// choice, it returns the domains of as many as it could choose, and a stripe that is left over.
 func (x situation) keptCopies(c *layout.Component, set layout.Set) (kept []layout.Copy, taken []string, leftOver *stripe) {
 	stripes := make([]stripe, set.Data)
-	byDomain, load := map[string]layout.Copy{}, map[string]int{}
+	byDomain := map[string]layout.Copy{}
+	load := map[string]int{}
 	for _, o := range c.Copies {
 		load[x.osts[o.OST].Domain]++
 	}
@@ -155,7 +162,9 @@ func (x situation) keptCopies(c *layout.Component, set layout.Set) (kept []layou
 	assign = func(shard int, seen map[string]bool) bool { // This finds an augmenting path of a bipartite matching.
 		copies := x.sources(stripes[shard])
 		// The parity then goes to the domains that have the fewest of the mirrors, which it has to fit beside.
-		slices.SortStableFunc(copies, func(a, b layout.Copy) int { return load[x.osts[b.OST].Domain] - load[x.osts[a.OST].Domain] })
+		slices.SortStableFunc(copies, func(a, b layout.Copy) int {
+			return load[x.osts[b.OST].Domain] - load[x.osts[a.OST].Domain]
+		})
 		for _, o := range copies {
 			domain := x.osts[o.OST].Domain
 			if seen[domain] || x.leaving(o) {
@@ -178,7 +187,8 @@ func (x situation) keptCopies(c *layout.Component, set layout.Set) (kept []layou
 	}
 	kept = make([]layout.Copy, set.Data)
 	for domain, o := range byDomain {
-		kept[set.Shard(o.Index)], taken = o, append(taken, domain)
+		kept[set.Shard(o.Index)] = o
+		taken = append(taken, domain)
 	}
 	return kept, taken, leftOver
 }
@@ -215,17 +225,23 @@ func (x situation) spreadTransfers() (list []transfer) {
 				continue
 			}
 			m := s.mirrors[len(s.mirrors)-1]
-			places := slices.DeleteFunc(x.places(*s, m), func(ost layout.OSTIndex) bool { return slices.Contains(taken, x.osts[ost].Domain) })
+			places := slices.DeleteFunc(x.places(*s, m), func(ost layout.OSTIndex) bool {
+				return slices.Contains(taken, x.osts[ost].Domain)
+			})
 			if len(places) > 0 {
 				target := layout.Copy{Index: s.index, Mirror: m.ID}
-				list = append(list, transfer{component: c.ID, target: target, places: places, bytes: s.bytes(x.file), sources: len(s.mirrors), ordered: true})
+				list = append(list, transfer{
+					component: c.ID, target: target, places: places, bytes: s.bytes(x.file), sources: len(s.mirrors),
+					onlyMoves: true,
+				})
 			}
 		}
 	}
 	return list
 }
 
-// toThaw returns the first coded component that a writer waits for, if all its bytes can be read. Otherwise it returns nil.
+// toThaw returns the first coded component that a writer waits for, if all its bytes can be read. Otherwise it returns
+// nil.
 func (x situation) toThaw() *layout.Component {
 	for _, id := range x.coding.thaw {
 		c := x.file.Layout.ByID(id)
@@ -245,7 +261,8 @@ func (v *view) isReadable(c *layout.Component) bool {
 	return true
 }
 
-// otherDomains returns the failure domains of the shards of a set besides one. Those that are lost or overdue do not count.
+// otherDomains returns the failure domains of the shards of a set besides one. Those that are lost or overdue do not
+// count.
 func (v *view) otherDomains(c *layout.Component, index layout.StripeIndex) (domains []string) {
 	set := c.SetOf(index)
 	for shard := range set.Domains() {
@@ -260,32 +277,38 @@ func (v *view) otherDomains(c *layout.Component, index layout.StripeIndex) (doma
 func (v *view) replacementPlaces(s stripe) []layout.OSTIndex {
 	old, present := s.component.ShardAt(s.index)
 	return slices.DeleteFunc(v.shardPlaces(s.component, v.otherDomains(s.component, s.index)), func(ost layout.OSTIndex) bool {
-		return v.osts[ost].tight || present && ost == old.OST
+		hasShard := present && ost == old.OST
+		return v.osts[ost].tight || hasShard
 	})
 }
 
-// replacements returns a transfer for each shard that is lost, overdue, ordered to leave or in another's failure domain, and that can be made.
+// replacements returns a transfer for each shard that is lost, overdue, due to leave or in another's failure domain,
+// and that can be made.
 func (x situation) replacements() (list []transfer) {
 	for s := range shardsOf(&x.file.Layout) {
 		c, set := s.component, s.component.SetOf(s.index)
 		old, present := c.ShardAt(s.index)
-		readable, copyable := len(x.readable(c, set)), present && x.osts[old.OST].ready
+		readable := len(x.readable(c, set))
+		copyable := present && x.osts[old.OST].ready
 		crowded := copyable && slices.Contains(x.otherDomains(c, s.index), x.osts[old.OST].Domain)
 		needed := !present || x.osts[old.OST].overdue || crowded
-		if !needed && !x.leaving(old) || !copyable && readable < int(set.Data) {
+		stays := !needed && !x.leaving(old)
+		lacksSources := !copyable && readable < int(set.Data)
+		if stays || lacksSources {
 			continue
 		}
 		places := x.replacementPlaces(s)
-		if only := x.order[old.Stripe]; len(only) > 0 {
+		if only := x.departures[old.Stripe]; len(only) > 0 {
 			places = slices.DeleteFunc(places, func(ost layout.OSTIndex) bool { return !slices.Contains(only, ost) })
 		}
 		sameSet := func(t transfer) bool { return t.component == c.ID && c.SetOf(t.target.Index) == set }
-		if len(places) == 0 || copyable && slices.ContainsFunc(list, sameSet) { // One move may be enough to part two shards.
+		awaitsOtherMove := copyable && slices.ContainsFunc(list, sameSet)
+		if len(places) == 0 || awaitsOtherMove { // One move may be enough to part two shards.
 			continue
 		}
 		list = append(list, transfer{
 			component: c.ID, target: layout.Copy{Index: s.index, Mirror: old.Mirror}, places: places,
-			bytes: s.bytes(x.file), sources: max(readable-int(set.Data)+1, 1), ordered: !needed,
+			bytes: s.bytes(x.file), sources: max(readable-int(set.Data)+1, 1), onlyMoves: !needed,
 		})
 	}
 	return list

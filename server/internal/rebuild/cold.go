@@ -27,21 +27,11 @@ const (
 	watchTime = time.Minute
 )
 
-// coder is the healer's part in erasure coding, besides the steps: it takes orders, walks the cold queue, and scrubs parity.
-type coder struct {
-	h    *Healer
-	cold coldQueue
-	// mismatches have parity that does not fit their data. heldBack stay mirrored because of a snapshot.
-	mismatches, heldBack notedFiles
-	thawing              map[*job]struct{} // those that a writer has waited for; guarded by Healer.mu
-}
-
 // coldQueue is the healer's place in the MDT's cold queue.
 type coldQueue struct {
-	delaySec atomic.Int64
-	// paused is Files.OldWriters of a moment ago, and saved Files.SavedBytes. walking says that files in the queue may be due.
-	paused, walking atomic.Bool
-	saved           atomic.Uint64
+	// walking says that files in the queue may be due. saved is Files.SavedBytes of a moment ago.
+	walking atomic.Bool
+	saved   atomic.Uint64
 
 	// These belong to walkCold. The walk began at a time and under some conditions, and has come to a file.
 	began      time.Time
@@ -59,73 +49,49 @@ type walkConditions struct {
 	paused    bool
 }
 
-// snapshotSet tells which snapshots exist. A new one has the highest epoch ever, so two sets are the same if their sizes and their newest epochs are.
-type snapshotSet struct {
-	count  int
-	newest fid.Epoch
-}
-
-func (k *coder) snapshots() snapshotSet {
-	epochs := k.h.o.Epochs()
-	if len(epochs) == 0 {
-		return snapshotSet{}
-	}
-	return snapshotSet{count: len(epochs), newest: epochs[len(epochs)-1]}
-}
-
-// codingLocked returns what the plan for coding a file depends on. It forgets what snapshots have held back once they have changed.
-func (k *coder) codingLocked(j *job) coding {
-	h := k.h
-	if now := k.snapshots(); now != j.snapshots { // The snapshot that has held a component back may be gone.
-		j.snapshots, j.heldBack = now, nil
-	}
-	return coding{
-		automatic: !k.cold.paused.Load(), coldBefore: h.o.Files.Now() - k.cold.delaySec.Load(),
-		requested: j.codeUntil.After(time.Now()), thawed: j.thawed, heldBack: j.heldBack, thaw: j.thaw.wanted(time.Now()),
-	}
-}
-
 // walkCold has the files of the cold queue looked at that may be due, the oldest first.
 func (k *coder) walkCold() {
-	h := k.h
-	q, v := &k.cold, h.view.Load()
-	if !h.census.Load().hasCodes() {
+	q, v := &k.cold, k.osts.view.Load()
+	if !k.counts().hasCodes() {
 		q.saved.Store(0)
 		q.walking.Store(false)
 		return
 	}
-	if saved, err := h.o.Files.SavedBytes(); err == nil {
+	if saved, err := k.files.SavedBytes(); err == nil {
 		q.saved.Store(saved)
 	}
-	q.paused.Store(h.o.Files.OldWriters())
-	now := walkConditions{view: v, snapshots: k.snapshots(), paused: q.paused.Load()}
+	k.policy.paused.Store(k.files.OldWriters())
+	now := walkConditions{view: v, snapshots: k.policy.snapshots(), paused: k.policy.paused.Load()}
 	if now != q.conditions || time.Since(q.began) > rewalkEvery {
-		q.conditions, q.began, q.at = now, time.Now(), heal.ColdFile{}
+		q.conditions = now
+		q.began = time.Now()
+		q.at = heal.ColdFile{}
 	}
-	until := h.o.Files.Now() - q.delaySec.Load()
-	if h.census.Load().hurries(v) {
+	until := k.policy.coldBefore()
+	if k.counts().hurries(v) {
 		until = math.MaxInt64
 	}
 	q.walking.Store(!now.paused && k.considerCold(until))
 }
 
-// considerCold goes on with the walk as far as there is room for jobs, and reports whether files are left that have been cold since a time.
+// considerCold goes on with the walk as far as there is room for jobs, and reports whether files are left that have
+// been cold since a time.
 func (k *coder) considerCold(until int64) (more bool) {
-	h := k.h
 	q := &k.cold
-	// A file that is being settled gets its time a moment before it enters the queue. So the newest ones are looked at again.
-	recent := heal.ColdFile{Since: h.o.Files.Now() - 2}
+	// A file that is being marked in sync gets its time a moment before it enters the queue. So the newest ones are
+	// looked at again.
+	recent := heal.ColdFile{Since: k.files.Now() - 2}
 	defer func() {
 		if q.at.Since >= recent.Since {
 			q.at = recent
 		}
 	}()
-	for h.ctx.Err() == nil {
-		room := codingAhead - k.codingJobs()
+	for k.ctx.Err() == nil {
+		room := codingAhead - k.queue.codingJobs()
 		if room <= 0 {
 			return true
 		}
-		files, err := h.o.Files.ColdFiles(q.at, room)
+		files, err := k.files.ColdFiles(q.at, room)
 		if err != nil || len(files) == 0 { // The index is being built, and that has its own log.
 			return false
 		}
@@ -133,26 +99,17 @@ func (k *coder) considerCold(until int64) (more bool) {
 			if file.Since > until {
 				return false
 			}
-			h.consider(file.FID, nil)
+			k.queue.consider(file.FID, nil)
 			q.at = file
 		}
 	}
 	return false
 }
 
-// codingJobs counts the files that are being coded, or wait for a worker to do it.
-func (k *coder) codingJobs() int {
-	h := k.h
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.working[laneEncode] + len(h.lanes[laneEncode])
-}
-
 // codingLags is heal.Hooks.CodingLags.
 func (k *coder) codingLags(f fid.FID, c *layout.Component) bool {
-	h := k.h
 	q := &k.cold
-	if v := h.refresh(); q.paused.Load() || !v.carries(c) || !v.lacksRoom(c, space.Scarce) {
+	if v := k.osts.refresh(); k.policy.paused.Load() || !v.carries(c) || !v.lacksRoom(c, space.Scarce) {
 		return false
 	}
 	q.mu.Lock()
@@ -162,7 +119,7 @@ func (k *coder) codingLags(f fid.FID, c *layout.Component) bool {
 	recent := slices.Clone(q.recent)
 	q.mu.Unlock()
 	for _, written := range recent { // Nothing announces that a writer has left, or has gone on to the next component.
-		h.consider(written, func(j *job) { j.watchedUntil = time.Now().Add(watchTime) })
+		k.queue.consider(written, func(j *job) { j.watchedUntil = time.Now().Add(watchTime) })
 	}
-	return q.walking.Load() || k.codingJobs() > 0
+	return q.walking.Load() || k.queue.codingJobs() > 0
 }

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
@@ -37,8 +39,8 @@ type difference struct {
 }
 
 // newSetPass makes a pass in a coded component, or in one that has its Seal.Shards at least.
-func (h *Healer) newSetPass(file *heal.File, c *layout.Component, sources, targets []layout.Copy) *setPass {
-	p := &setPass{pass: h.newPass(passSet, file, slices.Concat(sources, targets)), set: c.SetOf(targets[0].Index)}
+func (cp *copier) newSetPass(file *heal.File, c *layout.Component, sources, targets []layout.Copy) *setPass {
+	p := &setPass{pass: cp.newPass(passSet, file, slices.Concat(sources, targets)), set: c.SetOf(targets[0].Index)}
 	p.sources = len(sources)
 	for shard := range p.set.Domains() {
 		p.lengths = append(p.lengths, c.LengthAt(p.set.Index(shard)))
@@ -104,14 +106,15 @@ func (p *setPass) computeTargets(r *heldRange) error {
 	for _, n := range written {
 		r.copied += n
 	}
-	p.h.counters.computed.Add(int64(r.copied))
+	p.copier.counters.computed.Add(int64(r.copied))
 	if err == nil && p.advance != nil {
 		p.advance(r.copied)
 	}
 	return err
 }
 
-// computeTarget first tries the first sources. Where that meets damage, or where a target in sync is to be repaired, it goes block by block.
+// computeTarget first tries the first sources. Where that meets damage, or where a target in sync is to be repaired, it
+// goes block by block.
 func (p *setPass) computeTarget(r *heldRange, target hold) (written uint64, err error) {
 	all := extent.Extent{Start: r.start, End: min(r.start+rangeBytes, p.length(target.member))}
 	repairs := inSync(target.Copy) && !p.compare && !p.rewrites
@@ -146,7 +149,7 @@ func (p *setPass) computeTarget(r *heldRange, target hold) (written uint64, err 
 			written += n
 			if repairs {
 				p.repaired.Add(int64(run.end - run.first))
-				p.h.countRepair(target.link.Name(), int64(run.end-run.first))
+				p.copier.countRepair(target.link.Name(), int64(run.end-run.first))
 			}
 		}
 	}
@@ -259,19 +262,24 @@ func (p *setPass) combineAtOST(c combination, file *heal.File) (written uint64, 
 	return 0, false, errNotFetched
 }
 
-// combineAtMDS is for OSTs that cannot reach each other, or are too old. It reads one source at a time, so that a thread needs one buffer.
+// combineAtMDS is for OSTs that cannot reach each other, or are too old. It reads one source at a time, so that a
+// thread needs one buffer.
 func (p *setPass) combineAtMDS(c combination, file *heal.File) (written uint64, differs bool, err error) {
-	buffer := p.h.buffers.Get().(*[rangeBytes]byte)
-	defer p.h.buffers.Put(buffer)
-	sum, scratch := buffer[:c.ext.Len()], buffer[wire.CombineBytes:]
+	buffer := p.copier.buffers.Get().(*[rangeBytes]byte)
+	defer p.copier.buffers.Put(buffer)
+	sum := buffer[:c.ext.Len()]
+	scratch := buffer[wire.CombineBytes:]
 	read := func(h hold) ([]byte, error) {
 		n := p.within(h, c.ext)
-		r := rpc.Request{Op: wire.OpRead, Into: scratch[:n], Body: &wirepb.ReadRequest{Object: h.object, Lock: h.number, Offset: c.ext.Start, Length: n}}
+		r := rpc.Request{
+			Op: wire.OpRead, Into: scratch[:n],
+			Body: &wirepb.ReadRequest{Object: h.object, Lock: h.number, Offset: c.ext.Start, Length: n},
+		}
 		err := h.link.do(&r)
 		if err == nil && r.N < int(n) {
 			err = missingError{h.Stripe, h.link.Name()}
 		}
-		p.h.counters.relayed.Add(int64(r.N))
+		p.copier.counters.relayed.Add(int64(r.N))
 		return r.Into, err
 	}
 	clear(sum)
@@ -291,11 +299,101 @@ func (p *setPass) combineAtMDS(c combination, file *heal.File) (written uint64, 
 		sum, runs = erasure.PackData(sum, c.ext.Start)
 	}
 	for _, run := range runs {
-		body := &wirepb.WriteRequest{Object: c.target.object, Lock: c.target.number, Offset: run.Start, Uid: file.UID, Gid: file.GID, Project: file.ProjID}
+		body := &wirepb.WriteRequest{
+			Object: c.target.object, Lock: c.target.number, Offset: run.Start, Uid: file.UID, Gid: file.GID,
+			Project: file.ProjID,
+		}
 		if err := c.target.link.do(&rpc.Request{Op: wire.OpWrite, Bulk: [][]byte{sum[written:][:run.Len()]}, Body: body}); err != nil {
 			return written, false, err
 		}
 		written += run.Len()
 	}
 	return written, false, nil
+}
+
+func (p *setPass) fillParity(ctx context.Context, c *layout.Component) error {
+	if err := p.run(ctx); err != nil {
+		return err
+	}
+	if p.lost.Load() {
+		return errDamaged // The mirrors repair it first.
+	}
+	for _, m := range p.members[p.sources:] {
+		if err := p.finishShard(ctx, c, m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// repair rewrites the ranges in which the one target is damaged.
+func (p *setPass) repair(ctx context.Context) error {
+	m := p.members[p.sources]
+	for start := uint64(0); start < p.length(m); start += rangeBytes {
+		found, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_FIND_DAMAGE, Start: start})
+		if err != nil {
+			return err
+		}
+		if found.Next == extent.EOF {
+			break
+		}
+		start = max(start, found.Next&^(rangeBytes-1))
+		if err := p.onRange(ctx, &heldRange{start: start}); err != nil {
+			return err
+		}
+	}
+	if err := p.forgetHistory(ctx, m); err != nil { // Each repair leaves a lost image.
+		return err
+	}
+	if p.repaired.Load() > 0 {
+		if _, err := p.copier.confirm([]*pass{p.pass}); err != nil {
+			return err
+		}
+	}
+	return m.recheck()
+}
+
+// findDamage reads a range of all members from their disks, and notes the blocks that fail their checksums.
+func (p *setPass) findDamage(r *heldRange) error {
+	shards, err := r.describe(wirepb.HealRequest_DIGEST, len(r.holds), true)
+	for i := 0; err == nil && i < len(shards); i++ {
+		for _, run := range soundRuns(nil, shards[i], 0, len(shards[i].kinds)) {
+			if run.damaged {
+				p.differing = append(p.differing, difference{target: r.holds[i].Copy, ext: run.extent(r.start), damaged: true})
+			}
+		}
+	}
+	return err
+}
+
+// finishShard gives a filled target its length, mtime, owner and placement, and the fence of its seal.
+func (p *pass) finishShard(ctx context.Context, c *layout.Component, m *member) error {
+	err := p.setLength(ctx, c, m)
+	if err != nil {
+		return err
+	}
+	placement := p.placementOf(c, m.Copy)
+	placement.Complete = true
+	if c.IsParity(m.Index) {
+		placement.DataId = nil // Parity has no history, and its lengths need the room.
+		placement.Parity = parityOf(c, c.SetOf(m.Index))
+	}
+	_, err = m.heal(&wirepb.HealRequest{
+		Verb: wirepb.HealRequest_STAT, Placement: placement, Uid: p.file.UID, Gid: p.file.GID, Project: p.file.ProjID,
+	})
+	return err
+}
+
+func (p *pass) setLength(ctx context.Context, c *layout.Component, m *member) error {
+	var mtime attr.Time
+	if c.Seal.MtimeNs != 0 {
+		mtime = attr.TimeOf(time.Unix(0, c.Seal.MtimeNs))
+	}
+	return p.holdWhole(ctx, m, c.Seal.Gen, func(h hold) error {
+		_, err := h.heal(&wirepb.HealRequest{
+			Verb: wirepb.HealRequest_RESIZE, Hold: h.number, Start: c.LengthAt(m.Index), MtimeSec: mtime.Sec,
+			MtimeNsec: mtime.Nsec,
+		})
+		return err
+	})
 }

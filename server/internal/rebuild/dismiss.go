@@ -15,8 +15,9 @@ import (
 	"github.com/strakefs/strake/server/osp"
 )
 
-// dismissUnneeded takes those objects with damaged history off the OST's list that no file has, and that none can take back.
-func (l *link) dismissUnneeded() error {
+// dismissUnneeded takes those objects with damaged history off the OST's list that no file has, and that none can take
+// back.
+func (po *poller) dismissUnneeded(l *link) error {
 	for request := (&wirepb.HealRequest{Verb: wirepb.HealRequest_DISMISS}); ; {
 		reply, _, err := l.heal(request)
 		if errors.Is(err, status.Invalid) || errors.Is(err, status.NotSupport) { // The OST is of 0.3.0 or before.
@@ -25,20 +26,20 @@ func (l *link) dismissUnneeded() error {
 		if err != nil {
 			return err
 		}
-		if request.Dismissed, err = l.h.unneededAmong(l.Index(), reply.DamagedHistory); len(request.Dismissed) == 0 {
+		if request.Dismissed, err = po.unneededAmong(l.Index(), reply.DamagedHistory); len(request.Dismissed) == 0 {
 			return err
 		}
 	}
 }
 
-func (h *Healer) unneededAmong(ost layout.OSTIndex, objects []*wirepb.Object) ([]*wirepb.Object, error) {
+func (po *poller) unneededAmong(ost layout.OSTIndex, objects []*wirepb.Object) ([]*wirepb.Object, error) {
 	stripeOf := func(o *wirepb.Object) layout.Stripe {
 		return layout.Stripe{OST: ost, Object: fid.ObjectID{Group: o.Group, ID: o.Id}}
 	}
-	kept := h.o.OSTs.KeptRanges()
+	kept := po.objects.KeptRanges()
 	objects = slices.DeleteFunc(objects, func(o *wirepb.Object) bool {
 		isKept := slices.ContainsFunc(kept, func(r osp.Kept) bool { return contains(r, stripeOf(o)) })
-		return isKept || h.mayHave(fid.FID{Seq: fid.Seq(o.OwnerSeq), OID: o.OwnerOid}, stripeOf(o))
+		return isKept || po.mayHave(fid.FID{Seq: fid.Seq(o.OwnerSeq), OID: o.OwnerOid}, stripeOf(o))
 	})
 	if len(objects) == 0 {
 		return nil, nil
@@ -49,9 +50,9 @@ func (h *Healer) unneededAmong(ost layout.OSTIndex, objects []*wirepb.Object) ([
 	for _, o := range objects {
 		unneeded[stripeOf(o)] = o
 	}
-	ctx, stopWatching := context.WithCancel(h.ctx)
+	ctx, stopWatching := context.WithCancel(po.ctx)
 	defer stopWatching()
-	err := h.o.Files.WatchOSTs(ctx, []layout.OSTIndex{ost}, func(_ fid.FID, _, now *layout.Layout) {
+	err := po.files.WatchOSTs(ctx, []layout.OSTIndex{ost}, func(_ fid.FID, _, now *layout.Layout) {
 		if now == nil {
 			return
 		}
@@ -70,18 +71,19 @@ func (h *Healer) unneededAmong(ost layout.OSTIndex, objects []*wirepb.Object) ([
 }
 
 // mayHave reports whether a file has an object, or cannot be read.
-func (h *Healer) mayHave(f fid.FID, object layout.Stripe) bool {
-	file, err := h.o.Files.File(f)
+func (po *poller) mayHave(f fid.FID, object layout.Stripe) bool {
+	file, err := po.files.File(f)
 	if err != nil {
 		return !errors.Is(err, heal.ErrGone)
 	}
 	return slices.ContainsFunc(slices.Collect(file.Layout.Objects), func(c layout.Copy) bool { return c.Stripe == object })
 }
 
-// dismissUnread has the OST take a file off its list, if nobody reads the damage: it is in a shard that the layout has given up, or only in
-// versions that nobody can read. Other files with copies are repaired first: see recheckAfterRepair.
-func (l *link) dismissUnread(f fid.FID) {
-	file, err := l.h.o.Files.File(f)
+// dismissUnread has the OST take a file off its list, if nobody reads the damage: it is in a shard that the layout has
+// given up, or only in versions that nobody can read. Other files with copies are repaired first: see
+// recheckAfterRepair.
+func (po *poller) dismissUnread(l *link, f fid.FID) {
+	file, err := po.files.File(f)
 	if err != nil {
 		return
 	}
@@ -90,32 +92,17 @@ func (l *link) dismissUnread(f fid.FID) {
 			l.dismiss(f, c, nil)
 		}
 	}
-	if file.Layout.HasCopies() || len(l.h.o.Epochs()) == 0 {
+	if file.Layout.HasCopies() || len(po.epochs()) == 0 {
 		return
 	}
 	for c := range file.Layout.Objects {
 		if c.OST != l.Index() {
 			continue
 		}
-		if epochs, err := l.h.o.Files.EpochsRead(f, c.Stripe); err == nil {
+		if epochs, err := po.files.EpochsRead(f, c.Stripe); err == nil {
 			l.dismiss(f, c, epochs)
 		}
 	}
-}
-
-// recheckAfterRepair is member.recheck for a mirror's copy. Damage that no copy could repair does not count if nobody reads it.
-func (w work) recheckAfterRepair(m *member) error {
-	damage := m.recheck()
-	if !errors.Is(damage, errDamaged) || len(w.o.Epochs()) == 0 {
-		return damage
-	}
-	f := w.x.file.FID
-	epochs, err := w.o.Files.EpochsRead(f, m.Stripe)
-	if err != nil {
-		return damage
-	}
-	m.link.dismiss(f, m.Copy, epochs)
-	return m.recheck()
 }
 
 // isLostShard reports whether an object of a layout is a data shard that is decoded instead of read.

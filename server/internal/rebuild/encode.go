@@ -24,7 +24,8 @@ func (heldBackError) Error() string {
 
 // encoding is one run of the step encode, which codes one component:
 //
-//  1. A change seals the component and adds its parity objects. Clients have written back by then, and ask for a thaw before they write again.
+//  1. A change seals the component and adds its parity objects. Clients have written back by then, and request a
+//     thaw before they write again.
 //  2. The copies that stay get the seal's fence, which keeps out whoever has an older layout.
 //  3. The parity's OSTs compute it, and all OSTs commit.
 //  4. A change marks the component as coded, and drops the other copies.
@@ -32,17 +33,27 @@ func (heldBackError) Error() string {
 // Until the last step the mirrors are whole, so a writer or a crash only costs the work done.
 type encoding struct {
 	work
-	id uint32
+	coder *coder
+	id    uint32
 	// kept has one copy of each stripe.
 	kept   []layout.Copy
 	parity targets
 }
 
-func (w work) encode(ctx context.Context) error {
+// encode is the step that codes one component.
+func (k *coder) encode(ctx context.Context, w work) error {
+	err := k.encodeComponent(ctx, w)
+	if _, isHeld := errors.AsType[heldBackError](err); isHeld {
+		k.heldBack.add(w.x.file.FID, k.nameOf(w.x.file.FID))
+	}
+	return err
+}
+
+func (k *coder) encodeComponent(ctx context.Context, w work) error {
 	c := w.x.toEncode()
-	e := &encoding{work: w, id: c.ID}
+	e := &encoding{work: w, coder: k, id: c.ID, parity: targets{placer: k.placer, view: w.x.view}}
 	err := e.choose(ctx, c)
-	defer w.incoming.release(e.parity.transfers)
+	defer k.placer.incoming.release(e.parity.transfers)
 	if err == nil {
 		err = e.checkSnapshots(w.x.file) // Before anything is changed: a file may be held back for weeks.
 	}
@@ -61,10 +72,11 @@ func (w work) encode(ctx context.Context) error {
 	}
 	_, err = w.change(ctx, func(x situation, l *layout.Layout) error {
 		c := l.ByID(e.id)
-		if x.doubted() || !sameObjects(sealed.ByID(e.id), c) || c.Seal.Gen != coded.Gen {
+		if x.needsVerification() || !sameObjects(sealed.ByID(e.id), c) || c.Seal.Gen != coded.Gen {
 			return errChanged
 		}
-		c.Seal, c.Copies = coded, e.kept
+		c.Seal = coded
+		c.Copies = e.kept
 		for i := range coded.Objects {
 			coded.Objects[i].State = layout.InSync
 		}
@@ -72,7 +84,7 @@ func (w work) encode(ctx context.Context) error {
 		return nil
 	})
 	if err == nil {
-		w.counters.encoded.Inc()
+		k.counters.encoded.Inc()
 	}
 	return err
 }
@@ -87,7 +99,7 @@ func (e *encoding) choose(ctx context.Context, c *layout.Component) error {
 				component: c.ID, target: layout.Copy{Index: set.Index(shard)}, places: e.x.shardPlaces(c, taken),
 				bytes: stripe{component: c, index: set.Index(0)}.bytes(e.x.file), makesRoom: true,
 			}
-			if err := e.parity.add(ctx, e.work, t, func(o transfer) bool { return c.SetOf(o.target.Index) == set }); err != nil {
+			if err := e.parity.add(ctx, t, func(o transfer) bool { return c.SetOf(o.target.Index) == set }); err != nil {
 				return err
 			}
 		}
@@ -97,8 +109,11 @@ func (e *encoding) choose(ctx context.Context, c *layout.Component) error {
 
 func (e *encoding) seal(x situation, l *layout.Layout) error {
 	place := slices.IndexFunc(l.Components, func(c layout.Component) bool { return c.ID == e.id })
+	if place < 0 || !x.isDue(place) {
+		return errChanged
+	}
 	// An old client that has connected since the plan was made may be among the writers.
-	if place < 0 || !x.isDue(place) || x.file.Writers && e.o.Files.OldWriters() {
+	if x.file.Writers && e.coder.files.OldWriters() {
 		return errChanged
 	}
 	l.Components[place].Seal = &layout.Seal{Gen: l.Gen}
@@ -108,7 +123,7 @@ func (e *encoding) seal(x situation, l *layout.Layout) error {
 // compute fences the copies that stay and fills the parity. It returns the seal with the stripes' lengths.
 func (e *encoding) compute(ctx context.Context, file *heal.File) (*layout.Seal, error) {
 	c := file.Layout.ByID(e.id)
-	fenced := e.newPass(passSet, file, e.kept)
+	fenced := e.coder.copier.newPass(passSet, file, e.kept)
 	fenced.fence = c.Seal.Gen
 	for _, m := range fenced.members {
 		err := fenced.holdWhole(ctx, m, fenced.fence, func(h hold) error {
@@ -131,9 +146,9 @@ func (e *encoding) compute(ctx context.Context, file *heal.File) (*layout.Seal, 
 	all.SetLimit(stripesAtOnce)
 	for set := range c.Sets {
 		parity := slices.DeleteFunc(slices.Clone(c.Seal.Objects), func(o layout.Copy) bool { return c.SetOf(o.Index) != set })
-		p := e.newSetPass(file, c, e.kept[set.Index(0):][:set.Data], parity)
+		p := e.coder.copier.newSetPass(file, c, e.kept[set.Index(0):][:set.Data], parity)
 		if !e.x.coding.requested && !e.x.lacksRoom(c, space.Short) {
-			p.pace = e.pace
+			p.pace = e.coder.copier.pace
 		}
 		passes = append(passes, p.pass)
 		all.Go(func() error { return p.fillParity(ctx, c) })
@@ -141,30 +156,15 @@ func (e *encoding) compute(ctx context.Context, file *heal.File) (*layout.Seal, 
 	if err := all.Wait(); err != nil {
 		return nil, err
 	}
-	_, err := e.confirm(passes)
+	_, err := e.coder.copier.confirm(passes)
 	return c.Seal, err
-}
-
-func (p *setPass) fillParity(ctx context.Context, c *layout.Component) error {
-	if err := p.run(ctx); err != nil {
-		return err
-	}
-	if p.lost.Load() {
-		return errDamaged // The mirrors repair it first.
-	}
-	for _, m := range p.members[p.sources:] {
-		if err := p.finishShard(ctx, c, m); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // checkSizes refuses to give up a copy of another size than the one that stays. It may be the last trace of a write.
 func (e *encoding) checkSizes(file *heal.File, c *layout.Component) error {
 	for _, kept := range e.kept {
 		s := stripe{component: c, index: kept.Index, copies: c.CopiesOf(kept.Index)}
-		copies, err := e.statAll(file, e.x.sources(s))
+		copies, err := e.coder.copier.statAll(file, e.x.sources(s))
 		if err != nil {
 			return err
 		}
@@ -175,18 +175,21 @@ func (e *encoding) checkSizes(file *heal.File, c *layout.Component) error {
 	return nil
 }
 
-// checkSnapshots returns a heldBackError unless each snapshot that has the component has its present bytes. Later snapshots do, once it is sealed.
+// checkSnapshots returns a heldBackError unless each snapshot that has the component has its present bytes. Later
+// snapshots do, once it is sealed.
 func (e *encoding) checkSnapshots(file *heal.File) error {
-	epochs, known, err := e.o.Files.Readers(file.FID, e.id)
+	epochs, known, err := e.coder.files.Readers(file.FID, e.id)
 	if err == nil && !known {
 		err = heldBackError{e.id}
 	}
 	if err != nil || len(epochs) == 0 {
 		return err
 	}
-	p := e.newHistoryPass(file, e.kept, epochs)
+	p := e.coder.copier.newHistoryPass(file, e.kept, epochs)
 	for i := range p.members {
-		reply, err := p.ask(nil, i, 0, &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_DESCRIBE, Epochs: p.epochs}, new(rpc.Request))
+		reply, err := p.send(nil, i, 0, &wirepb.HistoryRequest{
+			Verb: wirepb.HistoryRequest_DESCRIBE, Epochs: p.epochs,
+		}, new(rpc.Request))
 		if err != nil {
 			return err
 		}

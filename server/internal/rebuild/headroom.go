@@ -2,6 +2,8 @@ package rebuild
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -54,21 +56,28 @@ func (in *incoming) release(transfers []transfer) {
 	})
 }
 
-// reserveLessBusy lets the allocator choose twice, and keeps the object on the OST with fewer incoming bytes. One random choice leaves some
-// OSTs with far more to fetch than others, and a rebuild lasts until those are done.
-func (h *Healer) reserveLessBusy(ctx context.Context, wish osp.CopyWish) (*osp.Allocation, error) {
-	first, err := h.o.OSTs.Reserve(ctx, wish)
+// placer reserves the objects of new copies and shards.
+type placer struct {
+	objects  *osp.Set
+	osts     *ostTable
+	incoming incoming
+}
+
+// reserveLessBusy lets the allocator choose twice, and keeps the object on the OST with fewer incoming bytes. One
+// random choice leaves some OSTs with far more to fetch than others, and a rebuild lasts until those are done.
+func (pl *placer) reserveLessBusy(ctx context.Context, wish osp.CopyWish) (*osp.Allocation, error) {
+	first, err := pl.objects.Reserve(ctx, wish)
 	if err != nil {
 		return nil, err
 	}
-	if len(wish.Only) == 1 || h.incoming.at(first.Stripes()[0].OST) == 0 {
+	if len(wish.Only) == 1 || pl.incoming.at(first.Stripes()[0].OST) == 0 {
 		return first, nil
 	}
-	second, err := h.o.OSTs.Reserve(ctx, wish)
+	second, err := pl.objects.Reserve(ctx, wish)
 	if err != nil {
 		return first, nil // One object is enough.
 	}
-	if h.incoming.at(second.Stripes()[0].OST) < h.incoming.at(first.Stripes()[0].OST) {
+	if pl.incoming.at(second.Stripes()[0].OST) < pl.incoming.at(first.Stripes()[0].OST) {
 		first, second = second, first
 	}
 	second.Cancel()
@@ -76,27 +85,58 @@ func (h *Healer) reserveLessBusy(ctx context.Context, wish osp.CopyWish) (*osp.A
 }
 
 // reserveInHeadroom is reserveWithRoom for an object that may take of the headroom.
-func (h *Healer) reserveInHeadroom(ctx context.Context, places []layout.OSTIndex, bytes uint64) (*osp.Allocation, error) {
-	a, err := h.reserveLessBusy(ctx, osp.CopyWish{Only: places, Bytes: bytes})
+func (pl *placer) reserveInHeadroom(ctx context.Context, places []layout.OSTIndex, bytes uint64) (*osp.Allocation, error) {
+	a, err := pl.reserveLessBusy(ctx, osp.CopyWish{Only: places, Bytes: bytes})
 	if err == nil {
-		h.incoming.admit(a.Stripes()[0].OST, space.Account{}, bytes) // Without a size it admits anything.
+		pl.incoming.admit(a.Stripes()[0].OST, space.Account{}, bytes) // Without a size it admits anything.
 	}
 	return a, err
 }
 
 // reserveWithRoom reserves an object on one of places that admits a copy of so many bytes.
-func (h *Healer) reserveWithRoom(ctx context.Context, places []layout.OSTIndex, bytes uint64) (*osp.Allocation, error) {
+func (pl *placer) reserveWithRoom(ctx context.Context, places []layout.OSTIndex, bytes uint64) (*osp.Allocation, error) {
 	wish := osp.CopyWish{Only: places, Bytes: bytes}
 	for {
-		a, err := h.reserveLessBusy(ctx, wish)
+		a, err := pl.reserveLessBusy(ctx, wish)
 		if err != nil {
 			return nil, err
 		}
 		ost := a.Stripes()[0].OST
-		if h.incoming.admit(ost, h.link(ost).Account(), bytes) {
+		if pl.incoming.admit(ost, pl.osts.link(ost).Account(), bytes) {
 			return a, nil
 		}
 		a.Cancel()
 		wish.Avoid = append(wish.Avoid, ost)
 	}
+}
+
+// reserve gives the transfers that need one an object. It returns those that can begin, and the error of another one.
+func (pl *placer) reserve(
+	ctx context.Context, l *layout.Layout, transfers []transfer,
+) (ready []transfer, reserved []*osp.Allocation, failure error) {
+	for _, t := range transfers {
+		if len(t.places) > 0 {
+			used := map[layout.OSTIndex]int{}
+			for c := range l.ByID(t.component).Objects {
+				used[c.OST]++
+			}
+			for _, other := range ready {
+				used[other.target.OST]++
+			}
+			least := used[slices.MinFunc(t.places, func(a, b layout.OSTIndex) int { return used[a] - used[b] })]
+			spread := slices.DeleteFunc(slices.Clone(t.places), func(ost layout.OSTIndex) bool { return used[ost] > least })
+			a, err := pl.reserveWithRoom(ctx, spread, t.bytes)
+			if errors.Is(err, osp.ErrNoDomain) {
+				a, err = pl.reserveWithRoom(ctx, t.places, t.bytes)
+			}
+			if err != nil {
+				failure = err
+				continue
+			}
+			t.target.Stripe = a.Stripes()[0]
+			reserved = append(reserved, a)
+		}
+		ready = append(ready, t)
+	}
+	return ready, reserved, failure
 }

@@ -3,22 +3,17 @@ package rebuild
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/huge"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/base/cadence"
 	"github.com/strakefs/strake/internal/base/handover"
-	"github.com/strakefs/strake/internal/base/longlock"
 	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/osp"
-	"golang.org/x/sync/semaphore"
 )
 
 // Options of a Healer.
@@ -42,65 +37,14 @@ type Options struct {
 	Stats *stats.Registry
 }
 
-// Healer heals and moves the copies of one MDT's files. Make it with New. Its methods may be called concurrently.
-type Healer struct {
-	o        Options
-	ctx      context.Context // the healer's life
-	running  sync.WaitGroup
-	counters counters
-	delaySec atomic.Int64
-	direct   atomic.Int64 // the parameter rebuild_direct
-	// pace is for copying, and express for the passes that must not wait behind a rebuild.
-	pace, express *pacer
-	buffers       sync.Pool
-	steps         atomic.Int64 // that are running
-	holds         atomic.Uint64
-	view          atomic.Pointer[view]
-	census        atomic.Pointer[census]
-	rebuild       progress
-	orphans       orphanState
-	coder         *coder
-	// overflow says that files were left to the next sweep.
-	overflow atomic.Bool
-	// These wake Run, takeCensus, sweep, settle, reattachInBackground and buildIndex.
-	poke, recount, resweep, resettle, rescan, reindex chan struct{}
-
-	incoming incoming
-	// settling is held shared while a file settles, and exclusively while none may.
-	settling longlock.RWMutex
-
-	refreshes atomic.Uint64 // counts the views that refresh has begun
-
-	viewMu sync.Mutex
-	links  map[layout.OSTIndex]*link    // guarded by viewMu
-	pools  map[string][]layout.OSTIndex // guarded by viewMu
-
-	wokenMu sync.Mutex
-	woken   []fid.FID // guarded by wokenMu
-
-	mu       sync.Mutex
-	jobs     map[fid.FID]*job     // guarded by mu
-	waiting  map[*job]time.Time   // until when; guarded by mu
-	lanes    [laneCount][]*job    // guarded by mu
-	working  [laneCount]int       // by pool; guarded by mu
-	moves    map[string]*progress // by redundancy.Move.Target; guarded by mu
-	reviewed chan struct{}        // closed after each review of a requested job; guarded by mu
-
-	unrepairable map[*job]step     // the step that has ended with errDamaged; guarded by mu
-	repaired     map[string]uint64 // blocks by OST; guarded by mu
-	// deferredFiles and deferredBytes are the part of the rebuild that has no jobs; guarded by mu
-	deferredFiles, deferredBytes uint64
-	swept                        time.Time // when the last sweep began; guarded by mu
-}
-
 const (
 	// busyTick and idleTick are how often the healer looks at its OSTs' states and its waiting jobs.
 	busyTick = 250 * time.Millisecond
 	idleTick = time.Second
 )
 
-// New makes a healer that lives until ctx ends, and enters its parameters. Run must follow.
-func New(ctx context.Context, o Options) *Healer {
+// withDefaults fills in the options that may be nil.
+func (o Options) withDefaults() Options {
 	if o.Stats == nil {
 		o.Stats = stats.NewRegistry()
 	}
@@ -113,38 +57,106 @@ func New(ctx context.Context, o Options) *Healer {
 	if o.Scrubbed == nil {
 		o.Scrubbed = func() time.Time { return time.Time{} }
 	}
-	h := &Healer{
-		o: o, ctx: ctx, pace: newPacer(defaultThreads), express: newPacer(defaultThreads), links: map[layout.OSTIndex]*link{},
-		unrepairable: map[*job]step{}, repaired: map[string]uint64{},
-		jobs: map[fid.FID]*job{}, waiting: map[*job]time.Time{}, moves: map[string]*progress{}, reviewed: make(chan struct{}),
-		poke: make(chan struct{}, 1), recount: make(chan struct{}, 1), resweep: make(chan struct{}, 1), resettle: make(chan struct{}, 1),
+	return o
+}
+
+// Healer heals and moves the copies of one MDT's files. It connects the parts, runs their background work, and reports
+// on them. Make it with New. Its methods may be called concurrently.
+type Healer struct {
+	o       Options
+	ctx     context.Context // the healer's lifetime
+	log     eventLog
+	running sync.WaitGroup
+	// These wake Run, recount, reattachInBackground and buildIndex.
+	poke, recount, rescan, reindex chan struct{}
+
+	osts     *ostTable
+	counter  *fileCounter
+	queue    *jobQueue
+	copier   *copier
+	mirrors  *mirrorer
+	coder    *coder
+	restorer *restorer
+	poller   *poller
+	balancer *balancer
+}
+
+// newSignal makes a channel for handover.Wake.
+func newSignal() chan struct{} { return make(chan struct{}, 1) }
+
+// New makes a healer that lives until ctx ends, and enters its parameters. Run must follow.
+func New(ctx context.Context, o Options) *Healer {
+	o = o.withDefaults()
+	lod := paramPrefix(o.Name)
+	log := eventLog{Logger: o.Log, events: o.Stats}
+	poke := newSignal()
+	pace := newPacer(defaultThreads)
+	policy := &codingPolicy{now: o.Files.Now, epochs: o.Epochs}
+	policy.paused.Store(true) // Until walkCold has looked at the clients.
+
+	osts := newOSTTable(ctx, o.OSTs, o.Journal, poke, pace.noteLoad)
+	queue := newJobQueue(ctx, queueOptions{
+		files: o.Files, view: osts.view.Load, policy: policy, nameOf: o.NameOf, poke: poke, log: o.Log,
+		failed: o.Stats.Counter(lod+"rebuild_retries", "Attempts to heal or move a file that have failed."),
+	})
+	copier := newCopier(copierOptions{
+		files: o.Files, osts: osts, jobs: queue, pace: pace, epochs: o.Epochs, storesPositions: o.OSTs.StoresPositions,
+		log: log, counters: newCopyCounters(o.Stats, lod),
+	})
+	placer := &placer{objects: o.OSTs, osts: osts}
+	counter := &fileCounter{ctx: ctx, files: o.Files, osts: osts, sweepDue: queue.sweepDue, log: o.Log}
+
+	coder := &coder{
+		ctx: ctx, files: o.Files, osts: osts, queue: queue, copier: copier, placer: placer, policy: policy,
+		counts: counter.latest.Load, journal: o.Journal, defaultCode: o.DefaultCode, scrubbed: o.Scrubbed,
+		nameOf: o.NameOf, log: log, counters: newCodeCounters(o.Stats, lod),
 	}
-	h.coder = &coder{h: h, thawing: map[*job]struct{}{}}
-	memory := new(huge.Source)
-	h.buffers.New = func() any { return (*[rangeBytes]byte)(memory.Make(rangeBytes)) }
-	h.view.Store(&view{})
-	h.rescan = make(chan struct{}, 1)
-	h.reindex = make(chan struct{}, 1)
-	h.orphans.turn = semaphore.NewWeighted(1)
-	h.orphans.result.Store(&Orphans{})
+	mirrors := &mirrorer{
+		ctx: ctx, files: o.Files, osts: osts, queue: queue, copier: copier, placer: placer, shards: coder,
+		epochs: o.Epochs, nameOf: o.NameOf, log: o.Log, counters: newMirrorCounters(o.Stats, lod),
+	}
+	restorer := newRestorer(restorerOptions{
+		files: o.Files, objects: o.OSTs, osts: osts, copier: copier, retryNow: queue.retryNow,
+		epochs: o.Epochs, nameOf: o.NameOf, log: o.Log,
+	})
+	// Before SetHooks, from which on the MDT can queue a job.
+	queue.run = stepRunner{mirrors: mirrors, coder: coder, restorer: restorer, running: &osts.runningSteps}.run
+
+	poller := &poller{
+		ctx: ctx, files: o.Files, objects: o.OSTs, osts: osts, queue: queue, decideOffer: restorer.decideOffer,
+		epochs: o.Epochs, log: o.Log,
+	}
+	balancer := &balancer{
+		files: o.Files, objects: o.OSTs, osts: osts, queue: queue, copier: copier, survey: poller.survey,
+		moves: map[string]*progress{},
+	}
+	handler := &mirrorHandler{
+		ctx: ctx, name: o.Name, files: o.Files, osts: osts, queue: queue, copier: copier, mirrors: mirrors, coder: coder,
+	}
+
+	h := &Healer{
+		o: o, ctx: ctx, log: log, poke: poke, recount: newSignal(), rescan: newSignal(), reindex: newSignal(),
+		osts: osts, counter: counter, queue: queue, copier: copier,
+		mirrors: mirrors, coder: coder, restorer: restorer, poller: poller, balancer: balancer,
+	}
 	h.register()
-	h.coder.cold.paused.Store(true) // Until walkCold has looked at the clients.
 	o.Files.SetHooks(heal.Hooks{
-		Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror, Elect: h.electNow, CheckRemoval: h.checkRemoval, CodingLags: h.coder.codingLags,
+		Wake: queue.wake, Repair: queue.noteDamage, Mirror: handler.serveMirror, Elect: restorer.electNow,
+		CheckRemoval: mirrors.checkRemoval, CodingLags: coder.codingLags,
 	})
 	return h
 }
 
 // Run works from the end of the MDT's recovery until the healer's context ends, and returns when all work has stopped.
 func (h *Healer) Run() {
-	if h.awaitRecovery(h.ctx) != nil {
+	if h.osts.awaitRecovery(h.ctx) != nil {
 		return
 	}
-	h.running.Go(func() { h.repeat(h.recount, 0, h.takeCensus) })
-	h.running.Go(func() { h.repeat(h.resweep, 0, h.sweep) })
-	h.running.Go(func() { h.repeat(h.resettle, settleEvery, h.settle) })
-	h.running.Go(func() { h.repeat(h.rescan, 0, h.reattachInBackground) })
-	h.running.Go(func() { h.repeat(h.reindex, 0, h.buildIndex) })
+	h.running.Go(func() { h.repeat(h.recount, 0, h.counter.recount) })
+	h.running.Go(func() { h.repeat(h.queue.sweepDue, 0, h.sweep) })
+	h.running.Go(func() { h.repeat(h.queue.settleDue, settleEvery, h.mirrors.markInSync) })
+	h.running.Go(func() { h.repeat(h.rescan, 0, func() { h.restorer.reattachInBackground(h.ctx) }) })
+	h.running.Go(func() { h.repeat(h.reindex, 0, h.counter.buildIndex) })
 	h.running.Go(func() { h.every(busyTick, h.coder.walkCold) })
 	h.coder.loadMismatches()
 	h.running.Go(func() { h.every(idleTick, h.coder.scrubParity) })
@@ -152,19 +164,20 @@ func (h *Healer) Run() {
 	var seen *view
 	rebuilding := map[layout.OSTIndex]bool{}
 	for h.ctx.Err() == nil {
-		changed, v := h.o.OSTs.Changed(), h.refresh()
-		h.pollOSTs(v)
-		h.noteDowntimes(v)
+		changed := h.o.OSTs.Changed() // Before the refresh, or a change in between would wake nobody.
+		v := h.osts.refresh()
+		h.poller.pollOSTs(v)
+		h.osts.noteDowntimes(v)
 		handover.Wake(h.rescan)
 		handover.Wake(h.reindex)
 		h.announce(v, rebuilding)
-		if !h.census.Load().fits(v) {
+		if !h.counter.latest.Load().fits(v) {
 			handover.Wake(h.recount)
 		}
 		if v != seen {
-			handover.Wake(h.resweep)
+			handover.Wake(h.queue.sweepDue)
 		}
-		tick := h.reviewDue(v != seen)
+		tick := h.queue.reviewDue(v != seen)
 		seen = v
 		select {
 		case <-cadence.Pause(tick):
@@ -173,19 +186,9 @@ func (h *Healer) Run() {
 		case <-h.ctx.Done():
 		}
 	}
-	h.mu.Lock() // No step starts after this.
-	h.lanes = [laneCount][]*job{}
-	h.mu.Unlock()
+	h.queue.stop()
+	h.poller.running.Wait()
 	h.running.Wait()
-}
-
-func (h *Healer) awaitRecovery(ctx context.Context) error {
-	select {
-	case <-h.o.OSTs.Recovered():
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // repeat calls fn after each signal, with a pause in between.
@@ -219,135 +222,19 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-func (h *Healer) noteDamage(f fid.FID) { h.consider(f, func(j *job) { j.damaged = true }) }
-
-// wake is heal.Hooks.Wake.
-func (h *Healer) wake(f fid.FID, urgent bool) {
-	h.wokenMu.Lock()
-	defer h.wokenMu.Unlock()
-	if len(h.woken) < jobsMax {
-		h.woken = append(h.woken, f)
-	} else {
-		h.overflow.Store(true)
-	}
-	if urgent {
-		handover.Wake(h.poke)
-	}
-}
-
-// reviewDue looks at the files that were woken or have waited long enough, and returns when to do so again. In a new view, whatever has
-// failed may succeed.
-func (h *Healer) reviewDue(newView bool) time.Duration {
-	h.wokenMu.Lock()
-	due := slices.Clone(h.woken)
-	h.woken = h.woken[:0]
-	h.wokenMu.Unlock()
-	now := time.Now()
-	h.mu.Lock()
-	for j, until := range h.waiting {
-		for s := 0; newView && s < len(j.retry); s++ {
-			j.retry[s].until = now
-		}
-		if newView { // An OST that has returned explains why its copies have failed again.
-			j.relapse.until = now
-		}
-		if newView || !until.After(now) {
-			due = append(due, j.fid)
-		}
-	}
-	h.mu.Unlock()
-	for i := 0; i < len(due) && h.ctx.Err() == nil; i++ {
-		h.consider(due[i], nil)
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if len(h.lanes[laneSettle]) > 0 {
-		handover.Wake(h.resettle)
-	}
-	if len(h.lanes[laneLastCopy])+len(h.lanes[laneRebuild]) < jobsMax/16 && now.Sub(h.swept) > backoffMax && h.overflow.Swap(false) {
-		handover.Wake(h.resweep)
-	}
-	if len(h.jobs) == 0 {
-		return idleTick
-	}
-	return busyTick
-}
-
-// SetPools tells the file system's pools.
-func (h *Healer) SetPools(pools []layout.Pool) {
-	byName := map[string][]layout.OSTIndex{}
-	for _, p := range pools {
-		byName[p.Name] = p.OSTs
-	}
-	h.viewMu.Lock()
-	defer h.viewMu.Unlock()
-	h.pools = byName
-	handover.Wake(h.poke)
-}
-
-// refresh returns the present view, which is the previous one if nothing has changed.
-func (h *Healer) refresh() *view {
-	before := h.refreshes.Load()
-	h.viewMu.Lock()
-	defer h.viewMu.Unlock()
-	if h.refreshes.Load() != before { // A whole refresh has run since this call began. At a start every OST causes one.
-		return h.view.Load()
-	}
-	h.refreshes.Add(1)
-	v := &view{osts: map[layout.OSTIndex]ostState{}, pools: h.pools}
-	for _, o := range h.o.OSTs.OSTs() {
-		l := h.links[o.Index()]
-		if l == nil || l.OSP != o {
-			l = &link{OSP: o, h: h}
-			l.downBefore.Store(int64(h.storedDowntime(o.Index())))
-			h.links[o.Index()] = l
-		}
-		v.osts[o.Index()] = l.state(h.ctx, h.delay())
-	}
-	if old := h.view.Load(); v.equal(old, func(o ostState) ostState { return o }) {
-		return old
-	}
-	h.view.Store(v)
-	handover.Wake(h.poke)
-	return v
-}
-
-// link returns the link to an OST that is or was in a view.
-func (h *Healer) link(ost layout.OSTIndex) *link {
-	h.viewMu.Lock()
-	defer h.viewMu.Unlock()
-	return h.links[ost]
-}
-
-func (h *Healer) pollOSTs(v *view) {
-	for ost := range v.osts {
-		if l := h.link(ost); l.needsPoll() && l.polling.CompareAndSwap(false, true) {
-			h.running.Go(func() {
-				defer l.polling.Store(false)
-				if err := l.poll(); err != nil { // The news stay, so the next tick asks again.
-					h.o.Log.Debug("asking an OST for its damaged files", "err", err)
-				}
-			})
-		}
-	}
-}
-
-// sweep finds the files with steps left. Those that are not in the MDT's queue are on the OSTs that the census names.
+// sweep finds the files with steps left. Those that are not in the MDT's queue are on the OSTs that the counts name.
 func (h *Healer) sweep() {
-	h.mu.Lock()
-	h.rebuild.add(-int64(h.deferredFiles), -int64(h.deferredBytes))
-	h.deferredFiles, h.deferredBytes, h.swept = 0, 0, time.Now()
-	h.mu.Unlock()
-	err := h.eachQueued(h.ctx, func(f fid.FID) {
+	h.queue.beginSweep()
+	err := eachQueued(h.ctx, h.o.Files, func(f fid.FID) {
 		h.noteReplacements(f)
-		h.consider(f, nil)
+		h.queue.consider(f, nil)
 	})
-	v := h.refresh()
+	v := h.osts.refresh()
 	if err == nil {
-		err = h.o.Files.ScanOSTs(h.ctx, h.census.Load().misplaced(v), func(file *heal.File) bool {
+		err = h.o.Files.ScanOSTs(h.ctx, h.counter.latest.Load().misplaced(v), func(file *heal.File) bool {
 			l, x := &file.Layout, situation{view: v, file: file}
 			if l.HasCopies() && !record.NeedsHealing(l) && len(x.transfers())+len(x.replacements()) > 0 {
-				h.consider(file.FID, nil)
+				h.queue.consider(file.FID, nil)
 			}
 			return true
 		})
@@ -355,14 +242,14 @@ func (h *Healer) sweep() {
 	if err != nil && h.ctx.Err() == nil {
 		h.o.Log.Error("looking for files that lack copies", "err", err)
 		sleep(h.ctx, backoffMax)
-		handover.Wake(h.resweep)
+		handover.Wake(h.queue.sweepDue)
 	}
 }
 
 // eachQueued calls fn for each file in the MDT's heal queue.
-func (h *Healer) eachQueued(ctx context.Context, fn func(fid.FID)) error {
+func eachQueued(ctx context.Context, mdt *heal.Files, fn func(fid.FID)) error {
 	for after := (fid.FID{}); ctx.Err() == nil; {
-		files, err := h.o.Files.Queue(after, 1024)
+		files, err := mdt.Queue(after, 1024)
 		if err != nil || len(files) == 0 {
 			return err
 		}
@@ -373,8 +260,8 @@ func (h *Healer) eachQueued(ctx context.Context, fn func(fid.FID)) error {
 	return ctx.Err()
 }
 
-// noteReplacements marks the OSTs whose copies of a file are being replaced, so that a rebuild does not wait for rebuild_delay again after a
-// restart of the MDT.
+// noteReplacements marks the OSTs whose copies of a file are being replaced, so that a rebuild does not wait for
+// rebuild_delay again after a restart of the MDT.
 func (h *Healer) noteReplacements(f fid.FID) {
 	file, err := h.o.Files.File(f)
 	if err != nil {
@@ -383,7 +270,7 @@ func (h *Healer) noteReplacements(f fid.FID) {
 	for s := range stripesOf(&file.Layout) {
 		for _, c := range s.copies {
 			if c.State != layout.Syncing && len(s.mirrors) > 1 && len(s.ofMirror(c.Mirror)) > 1 {
-				if l := h.link(c.OST); l != nil {
+				if l := h.osts.link(c.OST); l != nil {
 					l.resumed.Store(true)
 				}
 			}

@@ -19,38 +19,41 @@ const historyBlocks = wire.HistoryBytes / blockBytes
 
 // historyPass makes the versions of a stripe's copies equal: what each snapshot has of them.
 //
-// It relies on their live bytes being equal. A version then differs from the next newer one only in its own images. So the
-// pass goes from the newest version to the oldest, and compares only the blocks of which some copy has an own image.
+// It relies on their live bytes being equal. A version then differs from the next newer one only in its own images. So
+// the pass goes from the newest version to the oldest, and compares only the blocks of which some copy has an own
+// image.
 type historyPass struct {
 	*pass
 	// epochs are in ascending order.
 	epochs []uint32
-	// doubted says that the live bytes may differ. All blocks are then compared for a version that a member has to take from
-	// another one: a void one, or with aligning any.
-	doubted, aligning bool
+	// needsVerification says that the live bytes may differ. All blocks are then compared for a version that a member
+	// has to take from another one: a void one, or with aligning any.
+	needsVerification, aligning bool
 	// versions has each member's, in the order of epochs.
 	versions [][]*wirepb.ObjectVersion
 }
 
 // equalizeHistory runs a historyPass for all snapshots. It returns the pass to confirm, or nil if there are none.
-func (h *Healer) equalizeHistory(ctx context.Context, file *heal.File, copies []layout.Copy, doubted bool) (*pass, error) {
+func (cp *copier) equalizeHistory(
+	ctx context.Context, file *heal.File, copies []layout.Copy, needsVerification bool,
+) (*pass, error) {
 	for {
-		epochs := h.o.Epochs()
+		epochs := cp.epochs()
 		if len(epochs) == 0 || len(copies) < 2 {
 			return nil, nil
 		}
-		p := h.newHistoryPass(file, copies, epochs)
-		p.doubted = doubted
-		if err := p.run(ctx); err == nil || ctx.Err() != nil || slices.Equal(epochs, h.o.Epochs()) {
+		p := cp.newHistoryPass(file, copies, epochs)
+		p.needsVerification = needsVerification
+		if err := p.run(ctx); err == nil || ctx.Err() != nil || slices.Equal(epochs, cp.epochs()) {
 			return p.pass, err
 		}
 	}
 }
 
-func (h *Healer) newHistoryPass(file *heal.File, copies []layout.Copy, epochs []fid.Epoch) *historyPass {
-	p := &historyPass{pass: h.newPass(passHistory, file, copies)}
+func (cp *copier) newHistoryPass(file *heal.File, copies []layout.Copy, epochs []fid.Epoch) *historyPass {
+	p := &historyPass{pass: cp.newPass(passHistory, file, copies)}
 	if !inSync(copies[len(copies)-1]) {
-		p.pace = h.pace
+		p.pace = cp.pace
 	}
 	for _, epoch := range epochs {
 		p.epochs = append(p.epochs, uint32(epoch))
@@ -60,7 +63,8 @@ func (h *Healer) newHistoryPass(file *heal.File, copies []layout.Copy, epochs []
 
 func (p *historyPass) run(ctx context.Context) error {
 	var next uint64
-	// With all of each object held, no write has reached only some of the copies. Later ones save what the new sizes ask for.
+	// With all of each object held, no write has reached only some of the copies. Later ones save what the new sizes
+	// ask for.
 	err := p.withRange(ctx, &heldRange{whole: true}, func(r *heldRange) (err error) {
 		if next, err = p.describe(r); err != nil {
 			return err
@@ -85,8 +89,10 @@ func (p *historyPass) run(ctx context.Context) error {
 	return p.setVersions(nil, true)
 }
 
-// ask sends a HistoryRequest to a member about the MiB at start. r is nil if it needs no hold.
-func (p *historyPass) ask(r *heldRange, member int, start uint64, q *wirepb.HistoryRequest, bulk *rpc.Request) (*wirepb.HealReply, error) {
+// send sends a HistoryRequest to a member about the MiB at start. r is nil if it needs no hold.
+func (p *historyPass) send(
+	r *heldRange, member int, start uint64, q *wirepb.HistoryRequest, bulk *rpc.Request,
+) (*wirepb.HealReply, error) {
 	request := &wirepb.HealRequest{Verb: wirepb.HealRequest_HISTORY, Start: start, End: start + wire.HistoryBytes, History: q}
 	if r != nil {
 		request.Hold = r.holds[member].number
@@ -99,7 +105,9 @@ func (p *historyPass) describe(r *heldRange) (next uint64, err error) {
 	next = extent.EOF
 	p.versions = make([][]*wirepb.ObjectVersion, len(p.members))
 	for i := range p.members {
-		reply, err := p.ask(r, i, 0, &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_DESCRIBE, Epochs: p.epochs}, new(rpc.Request))
+		reply, err := p.send(r, i, 0, &wirepb.HistoryRequest{
+			Verb: wirepb.HistoryRequest_DESCRIBE, Epochs: p.epochs,
+		}, new(rpc.Request))
 		if err != nil {
 			return 0, err
 		}
@@ -118,7 +126,7 @@ func (p *historyPass) describe(r *heldRange) (next uint64, err error) {
 // comparesWhole reports whether all blocks of a version are compared.
 func (p *historyPass) comparesWhole(version int) bool {
 	order := p.byRank(version)
-	return p.doubted && (p.aligning || p.rank(order[0], version) < p.rank(order[len(order)-1], version))
+	return p.needsVerification && (p.aligning || p.rank(order[0], version) < p.rank(order[len(order)-1], version))
 }
 
 // wholeBytes is the size of the largest such version.
@@ -163,8 +171,10 @@ func (p *historyPass) setVersions(r *heldRange, final bool) error {
 		q := &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_SET, Epochs: p.epochs}
 		for k, has := range p.versions[i] {
 			best := p.byRank(k)[0]
-			want, behind := p.versions[best][k], p.rank(i, k) > p.rank(best, k)
-			if behind || has.Size != want.Size || has.MtimeSec != want.MtimeSec || has.MtimeNsec != want.MtimeNsec {
+			want := p.versions[best][k]
+			behind := p.rank(i, k) > p.rank(best, k)
+			differs := has.Size != want.Size || has.MtimeSec != want.MtimeSec || has.MtimeNsec != want.MtimeNsec
+			if behind || differs {
 				q.Versions = append(q.Versions, &wirepb.ObjectVersion{
 					Epoch: want.Epoch, Size: want.Size, Blocks: want.Blocks, MtimeSec: want.MtimeSec, MtimeNsec: want.MtimeNsec,
 					Sound: want.Sound && (final || !behind || !inSync(m.Copy)),
@@ -175,7 +185,7 @@ func (p *historyPass) setVersions(r *heldRange, final bool) error {
 			continue
 		}
 		p.changed = true
-		if _, err := p.ask(r, i, 0, q, new(rpc.Request)); err != nil {
+		if _, err := p.send(r, i, 0, q, new(rpc.Request)); err != nil {
 			return err
 		}
 	}
@@ -217,7 +227,7 @@ func (p *historyPass) equalizeBlocks(r *heldRange, start uint64) (next uint64, e
 	if data == r.start+rangeBytes {
 		data = r.next()
 	}
-	if p.doubted && data < p.wholeBytes() {
+	if p.needsVerification && data < p.wholeBytes() {
 		next = min(next, data)
 	}
 	return next, err
@@ -227,7 +237,9 @@ func (x *historyRange) fetchOwn() (next uint64, err error) {
 	next = extent.EOF
 	x.own = make([][]blockSet, len(x.members))
 	for i := range x.members {
-		reply, err := x.ask(x.held, i, x.start, &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_OWN, Epochs: x.epochs}, new(rpc.Request))
+		reply, err := x.send(x.held, i, x.start, &wirepb.HistoryRequest{
+			Verb: wirepb.HistoryRequest_OWN, Epochs: x.epochs,
+		}, new(rpc.Request))
 		if err != nil {
 			return 0, err
 		}
@@ -266,7 +278,7 @@ func (x *historyRange) equalizeVersion(k int) error {
 	}
 	copies := make([]blockMap, len(order))
 	for at, i := range order {
-		reply, err := x.ask(x.held, i, x.start, x.request(wirepb.HistoryRequest_DIGEST, k, &blocks), new(rpc.Request))
+		reply, err := x.send(x.held, i, x.start, x.request(wirepb.HistoryRequest_DIGEST, k, &blocks), new(rpc.Request))
 		if err != nil {
 			return err
 		}
@@ -295,7 +307,7 @@ func (x *historyRange) dropSurplus(k, source int) error {
 			continue
 		}
 		x.changed = true
-		if _, err := x.ask(x.held, i, x.start, x.request(wirepb.HistoryRequest_DROP, k, &surplus), new(rpc.Request)); err != nil {
+		if _, err := x.send(x.held, i, x.start, x.request(wirepb.HistoryRequest_DROP, k, &surplus), new(rpc.Request)); err != nil {
 			return err
 		}
 	}
@@ -315,7 +327,8 @@ func gather(fixes []fix, copies []blockMap) (list []blockTransfer) {
 		}
 		i := slices.IndexFunc(list, func(t blockTransfer) bool { return t.from == f.from && t.to == f.to })
 		if i < 0 {
-			i, list = len(list), append(list, blockTransfer{from: f.from, to: f.to})
+			i = len(list)
+			list = append(list, blockTransfer{from: f.from, to: f.to})
 		}
 		list[i].blocks.add(f.first, f.end)
 	}
@@ -341,18 +354,79 @@ func (x *historyRange) transfer(k int, t blockTransfer, order []int, copies []bl
 		}
 		write.Kinds = append(write.Kinds, kind)
 	}
-	buffer := x.h.buffers.Get().(*[rangeBytes]byte)
-	defer x.h.buffers.Put(buffer)
-	read, send := rpc.Request{Into: buffer[:wire.HistoryBytes]}, rpc.Request{}
+	buffer := x.copier.buffers.Get().(*[rangeBytes]byte)
+	defer x.copier.buffers.Put(buffer)
+	read := rpc.Request{Into: buffer[:wire.HistoryBytes]}
+	send := rpc.Request{}
 	if data != (blockSet{}) {
-		if _, err := x.ask(x.held, order[t.from], x.start, x.request(wirepb.HistoryRequest_READ, k, &data), &read); err != nil {
+		if _, err := x.send(x.held, order[t.from], x.start, x.request(wirepb.HistoryRequest_READ, k, &data), &read); err != nil {
 			return err
 		}
 		send.Bulk = [][]byte{buffer[:read.N]}
 	}
-	x.own, x.changed = nil, true // KeepOlder adds images.
+	// KeepOlder adds images.
+	x.own = nil
+	x.changed = true
 	x.held.copied += uint64(read.N)
-	x.h.counters.copied.Add(int64(read.N))
-	_, err := x.ask(x.held, target, x.start, write, &send)
+	x.copier.counters.copied.Add(int64(read.N))
+	_, err := x.send(x.held, target, x.start, write, &send)
 	return err
+}
+
+// forgetHistory makes every version of an object of a coded component what the object has now. The snapshots that have
+// the component have these bytes, whenever the mover has written them.
+func (p *pass) forgetHistory(ctx context.Context, m *member) error {
+	for {
+		epochs := p.copier.epochs()
+		if len(epochs) == 0 {
+			return nil
+		}
+		history := p.copier.newHistoryPass(p.file, []layout.Copy{m.Copy}, epochs)
+		history.members[0] = m
+		history.pace = p.copier.express
+		err := history.withRange(ctx, &heldRange{whole: true}, history.makePresent)
+		if slices.Equal(epochs, p.copier.epochs()) || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+// makePresent is forgetHistory for the pass's one member, which is held whole.
+func (p *historyPass) makePresent(r *heldRange) error {
+	next, err := p.describe(r)
+	if err != nil {
+		return err
+	}
+	now := r.holds[0].state
+	set := &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_SET, Epochs: p.epochs}
+	for _, v := range p.versions[0] {
+		if !isPresent(v, now) {
+			set.Versions = append(set.Versions, &wirepb.ObjectVersion{
+				Epoch: v.Epoch, Size: now.Size, Blocks: now.Blocks, MtimeSec: now.MtimeSec, MtimeNsec: now.MtimeNsec,
+				Sound: true,
+			})
+		}
+	}
+	for next != extent.EOF {
+		x := &historyRange{historyPass: p, held: r, start: next}
+		if next, err = x.fetchOwn(); err != nil {
+			return err
+		}
+		for k := len(p.epochs) - 1; k >= 0; k-- {
+			if own := &x.own[0][k]; *own != (blockSet{}) {
+				if _, err := x.send(r, 0, x.start, x.request(wirepb.HistoryRequest_DROP, k, own), new(rpc.Request)); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	if len(set.Versions) > 0 {
+		_, err = p.send(r, 0, 0, set, new(rpc.Request))
+	}
+	return err
+}
+
+// isPresent reports whether a version is served, and has the size and mtime of the object.
+func isPresent(v *wirepb.ObjectVersion, now *wirepb.HealReply) bool {
+	return v.Sound && v.Size == now.Size && v.MtimeSec == now.MtimeSec && v.MtimeNsec == now.MtimeNsec
 }

@@ -4,11 +4,9 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"time"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -83,37 +81,4 @@ func (j *Journal) SetRunning(ctx context.Context, key string, running bool) erro
 func (j *Journal) Forget(ost layout.OSTIndex) error {
 	_, err := j.put(downKey(ost), 0)
 	return err
-}
-
-// storedDowntime is how long an OST had been down when the previous MDT ended. A backup's figure says nothing about now.
-func (h *Healer) storedDowntime(ost layout.OSTIndex) time.Duration {
-	if _, restored := h.o.OSTs.Restored(); restored {
-		return 0
-	}
-	return time.Duration(h.o.Journal.get(downKey(ost))) * time.Millisecond
-}
-
-// downtime is how long an OST has been down, under this MDT and its predecessors.
-func (l *link) downtime(st osp.Status) time.Duration {
-	return time.Since(st.Since) + time.Duration(l.downBefore.Load())
-}
-
-// noteDowntimes stores each second of rebuild_delay that has passed. Durations need no agreement between the
-// replicas' clocks, and do not grow while the whole cluster is off.
-func (h *Healer) noteDowntimes(v *view) {
-	for ost, o := range v.osts {
-		l := h.link(ost)
-		var down time.Duration
-		if o.up {
-			l.downBefore.Store(0)
-		} else if !o.away {
-			continue
-		} else if st := l.Status(); !st.Up {
-			down = min(l.downtime(st), h.delay()).Truncate(time.Second)
-		}
-		if l.downStored == nil || *l.downStored != down {
-			l.downStored = new(down)
-			_, _ = h.o.Journal.put(downKey(ost), uint64(down.Milliseconds())) // A device that has stopped says so itself.
-		}
-	}
 }

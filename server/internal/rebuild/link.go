@@ -4,12 +4,10 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
@@ -27,7 +25,9 @@ type epoch struct{ instance, evictions uint64 }
 // link is the healer's way to one OST.
 type link struct {
 	*osp.OSP
-	h *Healer
+	// replied is called for each reply to HEAL, without a lock. gather delays a commit, so that more callers share it.
+	replied func(ostReport)
+	gather  func()
 	// polling is set while poll runs. resumed says that the MDT's last start was replacing the OST's copies.
 	polling, resumed atomic.Bool
 	// downBefore is the downtime that earlier MDTs have seen. downStored, of Run alone, is nil until it has stored one.
@@ -39,8 +39,8 @@ type link struct {
 	commitErr error         // of the last one; guarded by commitMu
 
 	mu sync.Mutex
-	// online ends when the OST goes down, and with it all requests. A caller's context does not end a request, since an abandoned HOLD could
-	// be served after its RELEASE. guarded by mu
+	// online ends when the OST goes down, and with it all requests. A caller's context does not end a request, since an
+	// abandoned HOLD could be served after its RELEASE. guarded by mu
 	online        context.Context
 	cancel        context.CancelFunc // guarded by mu
 	epoch         epoch              // guarded by mu
@@ -78,7 +78,9 @@ func (l *link) heal(m *wirepb.HealRequest) (*wirepb.HealReply, epoch, error) {
 // healWith is heal with the bulk of r.
 func (l *link) healWith(m *wirepb.HealRequest, r *rpc.Request) (*wirepb.HealReply, epoch, error) {
 	reply := &wirepb.HealReply{}
-	r.Op, r.Body, r.Reply = wire.OpHeal, m, reply
+	r.Op = wire.OpHeal
+	r.Body = m
+	r.Reply = reply
 	if err := l.do(r); err != nil {
 		return nil, epoch{}, err
 	}
@@ -88,19 +90,16 @@ func (l *link) healWith(m *wirepb.HealRequest, r *rpc.Request) (*wirepb.HealRepl
 		l.started = later(l.started, now.Add(-time.Duration(reply.UptimeNsec)))
 	}
 	if e != l.epoch {
-		l.epoch, l.calm = e, later(l.calm, now.Add(-time.Duration(reply.CalmNsec)))
+		l.epoch = e
+		l.calm = later(l.calm, now.Add(-time.Duration(reply.CalmNsec)))
 	}
 	if !reply.Recovering {
 		l.serving = e.instance
 	}
 	busy, calm := l.meter.observe(now, reply.Load), l.calm
 	l.mu.Unlock()
-	if busy {
-		l.h.pace.noteLoad(l.Index(), now)
-	}
-	if o := l.h.view.Load().osts[l.Index()]; !o.calm.Equal(calm) || !o.ready && !reply.Recovering {
-		l.h.refresh()
-	}
+	// After the unlock, since a refresh takes mu. Before the return, since the caller checks the view for evictions.
+	l.replied(ostReport{ost: l.Index(), at: now, calm: calm, busy: busy, recovering: reply.Recovering})
 	return reply, e, nil
 }
 
@@ -118,34 +117,17 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
-// gatherTime is how long a commit waits for each other step that runs. Without it a rebuild of small files makes a commit for every second file.
-const gatherTime = 200 * time.Microsecond
-
 // commit waits until all that the OST has done before the call is on disk. Concurrent calls share requests.
 func (l *link) commit() error {
-	sent := l.commits.Load()
+	sent := l.commits.Load() // Before the wait: any commit that is sent from now on serves this call.
 	l.commitMu.Lock()
 	defer l.commitMu.Unlock()
 	if l.commits.Load() == sent {
-		sleep(l.h.ctx, time.Duration(l.h.steps.Load()-1)*gatherTime)
-		l.commits.Add(1)
+		l.gather()
+		l.commits.Add(1) // Before the request: a caller that arrives later must not rely on it.
 		_, _, l.commitErr = l.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_COMMIT})
 	}
 	return l.commitErr
-}
-
-// commitAll makes the OSTs that are the keys of results commit, in parallel, and stores their errors there.
-func (h *Healer) commitAll(results map[layout.OSTIndex]error) {
-	osts := slices.Collect(maps.Keys(results))
-	errs := make([]error, len(osts))
-	var all sync.WaitGroup
-	for i, ost := range osts {
-		all.Go(func() { errs[i] = h.link(ost).commit() })
-	}
-	all.Wait()
-	for i, ost := range osts {
-		results[ost] = errs[i]
-	}
 }
 
 // hasNews reports whether the OST's replies to STATFS call for a poll.
@@ -156,8 +138,8 @@ func (l *link) hasNews() bool {
 	return st.Up && st.Mirrors && (l.serving != st.Instance || l.news != l.News())
 }
 
-// dismissEvery is how often the healer looks whether anybody still needs the damaged files of an OST. They may have been removed, and
-// their snapshots destroyed.
+// dismissEvery is how often the healer looks whether anybody still needs the damaged files of an OST. They may have
+// been removed, and their snapshots destroyed.
 const dismissEvery = time.Minute
 
 // needsPoll is hasNews, or that the time for such a look has come.
@@ -171,55 +153,8 @@ func (l *link) needsPoll() bool {
 	return isUp && !l.damageSeen.IsZero() && time.Since(l.damageSeen) > dismissEvery
 }
 
-// fetchState sends STATE, and passes the refusals to their files' jobs.
-func (l *link) fetchState() (*wirepb.HealReply, error) {
-	state, _, err := l.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STATE})
-	for _, r := range state.GetRefusals() {
-		l.h.consider(fid.FID{Seq: fid.Seq(r.Seq), OID: r.Oid}, func(j *job) { j.fence = max(j.fence, r.Fence) })
-	}
-	return state, err
-}
-
-// poll fetches the OST's state and its list of damaged files, and decides on the outdated objects that it offers.
-func (l *link) poll() error {
-	news, isNew := l.News(), l.hasNews()
-	state, err := l.fetchState()
-	if err != nil || state.Recovering {
-		return err
-	}
-	if err := l.decideOffer(state.Offer); err != nil {
-		return err
-	}
-	if err := l.dismissUnneeded(); err != nil { // The repairs below must not depend on that.
-		l.h.o.Log.Warn("looking for damage of objects that no file has", "ost", l.Name(), "err", err)
-	}
-	var damageSeen time.Time
-	for request, more := (&wirepb.DamagedRequest{}), true; more; {
-		var page wirepb.DamagedReply
-		if err := l.do(&rpc.Request{Op: wire.OpDamaged, Body: request, Reply: &page}); err != nil {
-			return err
-		}
-		for key := range slices.Chunk(page.Fids, fid.KeySize) {
-			if f, err := fid.FromKey(key); err == nil {
-				l.dismissUnread(f)
-				if isNew {
-					l.h.noteDamage(f)
-				}
-			}
-			damageSeen = time.Now()
-			request.After = key
-		}
-		more = page.More && len(page.Fids) > 0
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.news = news
-	l.damageSeen = damageSeen
-	return nil
-}
-
-// replacementPatience is how long a half-made replacement waits for its OST. An OST shows as away for a moment while it connects, also after
-// a start of the MDT, and the bytes copied so far must outlast that.
+// replacementPatience is how long a half-made replacement waits for its OST. An OST shows as away for a moment while it
+// connects, also after a start of the MDT, and the bytes copied so far must outlast that.
 const replacementPatience = 10 * time.Second
 
 // state returns the OST's part of a view, and starts or ends l.online.
@@ -232,17 +167,51 @@ func (l *link) state(ctx context.Context, delay time.Duration) ostState {
 		l.online, l.cancel = context.WithCancel(ctx)
 	case !st.Up && l.online != nil:
 		l.cancel()
-		l.online, l.news = nil, 0 // Its damaged files are listed again when it returns.
+		// Its damaged files are listed again when it returns.
+		l.online = nil
+		l.news = 0
 	}
-	o := ostState{Location: st.Location, up: st.Up, open: st.Active && !st.Full, full: st.Full, started: l.started, calm: l.calm}
+	o := ostState{
+		Location: st.Location, up: st.Up, open: st.Active && !st.Full, full: st.Full, started: l.started, calm: l.calm,
+	}
 	o.ready = st.Up && st.Mirrors && l.serving == st.Instance
 	o.away = st.Away()
 	o.longAway = o.away && time.Since(st.Since) >= replacementPatience
 	o.deactivated = l.Deactivated()
-	o.overdue = o.away && !l.InMaintenance() && (l.downtime(st) >= delay || st.Instance == 0 && l.resumed.Load())
+	wasOverdue := st.Instance == 0 && l.resumed.Load()
+	o.overdue = o.away && !l.InMaintenance() && (l.downtime(st) >= delay || wasOverdue)
 	account := l.Account()
-	o.tight, o.room = account.IsTight(), account.Level()
+	o.tight = account.IsTight()
+	o.room = account.Level()
 	l.SetGivenUp(o.overdue)
 	o.expected = !o.ready && !o.away && (!st.Up || st.Mirrors)
 	return o
+}
+
+// downtime is how long an OST has been down, under this MDT and its predecessors.
+func (l *link) downtime(st osp.Status) time.Duration {
+	return time.Since(st.Since) + time.Duration(l.downBefore.Load())
+}
+
+// avoid notes that the OST has failed to reach a source, and reports whether that is news.
+func (l *link) avoid(source layout.OSTIndex) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	if now.Before(l.unreached[source]) {
+		return false
+	}
+	if l.unreached == nil {
+		l.unreached = map[layout.OSTIndex]time.Time{}
+	}
+	maps.DeleteFunc(l.unreached, func(_ layout.OSTIndex, until time.Time) bool { return until.Before(now) })
+	l.unreached[source] = now.Add(unreachedTime)
+	return true
+}
+
+// avoids reports whether the OST has failed to reach a source within unreachedTime.
+func (l *link) avoids(source layout.OSTIndex) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Now().Before(l.unreached[source])
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/strakefs/strake/server/internal/heal"
 )
 
-// This file remembers the files with a code that health names: those whose parity does not fit, and those that snapshots keep mirrored.
+// This file remembers the files with a code that health names: those whose parity does not fit, and those that
+// snapshots keep mirrored.
 
 // notedMax bounds a notedFiles.
 const notedMax = 4096
@@ -70,12 +71,11 @@ func (n *notedFiles) summary() (count uint64, names []string) {
 const mismatchPrefix = "mismatch/"
 
 func (k *coder) noteMismatch(f fid.FID) {
-	h := k.h
-	if !k.mismatches.add(f, h.o.NameOf(f)) {
+	if !k.mismatches.add(f, k.nameOf(f)) {
 		return
 	}
 	k.storeMismatch(f, 1)
-	h.note(stats.Event{
+	k.log.note(stats.Event{
 		Kind: stats.EventDamage, Trouble: 2, Subject: f.String(), Title: "has parity that does not fit its data",
 		Cause: "check its contents, then run lfs mirror resync to make the parity anew",
 	})
@@ -87,14 +87,14 @@ func (k *coder) forgetMismatch(f fid.FID) {
 }
 
 func (k *coder) storeMismatch(f fid.FID, value uint64) {
-	if j := k.h.o.Journal; j != nil {
+	if j := k.journal; j != nil {
 		_, _ = j.put(mismatchPrefix+f.String(), value) // A device that has stopped says so itself.
 	}
 }
 
 // loadMismatches takes over what earlier MDTs have found.
 func (k *coder) loadMismatches() {
-	j := k.h.o.Journal
+	j := k.journal
 	if j == nil {
 		return
 	}
@@ -107,18 +107,19 @@ func (k *coder) loadMismatches() {
 		return isMismatch
 	})
 	if err != nil {
-		k.h.o.Log.Warn("reading which files have parity that does not fit", "err", err)
+		k.log.Warn("reading which files have parity that does not fit", "err", err)
 	}
 	for _, f := range files {
-		k.mismatches.add(f, k.h.o.NameOf(f))
+		k.mismatches.add(f, k.nameOf(f))
 	}
 }
 
 // forgetOutdated forgets the files that are gone, or whose layout has changed so that the note is void.
 func (k *coder) forgetOutdated() {
 	void := func(f fid.FID, holds func(*layout.Layout) bool) bool {
-		file, err := k.h.o.Files.File(f)
-		return errors.Is(err, heal.ErrGone) || err == nil && !holds(&file.Layout)
+		file, err := k.files.File(f)
+		hasChanged := err == nil && !holds(&file.Layout)
+		return errors.Is(err, heal.ErrGone) || hasChanged
 	}
 	for _, f := range k.mismatches.list() {
 		if void(f, (*layout.Layout).HasSeal) {
@@ -126,7 +127,7 @@ func (k *coder) forgetOutdated() {
 		}
 	}
 	for _, f := range k.heldBack.list() {
-		if len(k.h.o.Epochs()) == 0 || void(f, (*layout.Layout).AwaitsCoding) {
+		if len(k.policy.epochs()) == 0 || void(f, (*layout.Layout).AwaitsCoding) {
 			k.heldBack.forget(f)
 		}
 	}

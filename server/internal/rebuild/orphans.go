@@ -17,7 +17,6 @@ import (
 	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/osp"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
 )
 
 // This file goes through the kept ranges of package osp: files take their objects back, and the rest is counted.
@@ -33,15 +32,8 @@ type Orphans struct {
 	Reattached uint64
 }
 
-// Orphans returns the result of the last scan, without waiting.
-func (h *Healer) Orphans() Orphans { return *h.orphans.result.Load() }
-
-// orphanState is what the healer keeps between scans.
-type orphanState struct {
-	turn   *semaphore.Weighted // held for a scan, and while its result is acted on
-	last   *orphanScope        // of the last complete scan; guarded by turn
-	result atomic.Pointer[Orphans]
-}
+// orphans implements Healer.Orphans.
+func (rs *restorer) orphans() Orphans { return *rs.result.Load() }
 
 // orphanScope is what a scan depends on.
 type orphanScope struct {
@@ -50,9 +42,9 @@ type orphanScope struct {
 	ranges []osp.Kept
 }
 
-func (h *Healer) orphanScope() orphanScope {
-	v := h.refresh()
-	return orphanScope{v, slices.DeleteFunc(h.o.OSTs.KeptRanges(), func(r osp.Kept) bool { return !v.osts[r.OST].ready })}
+func (rs *restorer) orphanScope() orphanScope {
+	v := rs.osts.refresh()
+	return orphanScope{v, slices.DeleteFunc(rs.objects.KeptRanges(), func(r osp.Kept) bool { return !v.osts[r.OST].ready })}
 }
 
 // osts returns the OSTs of the ranges.
@@ -74,7 +66,7 @@ func (s *orphanScope) covers(t orphanScope) bool {
 
 // orphanScan is one scan.
 type orphanScan struct {
-	h *Healer
+	restorer *restorer
 	orphanScope
 	byFile map[fid.FID][]orphan
 	// unlisted are the OSTs that are too old to list their objects.
@@ -91,50 +83,51 @@ func contains(r osp.Kept, object layout.Stripe) bool {
 	return r.OST == object.OST && r.First <= object.Object.ID && object.Object.ID <= r.Last
 }
 
-// Reattach gives files their kept objects back and brings Orphans up to date, unless nothing has changed since it has.
-func (h *Healer) Reattach(ctx context.Context) error {
-	if err := h.orphans.turn.Acquire(ctx, 1); err != nil {
+// reattach implements Healer.Reattach.
+func (rs *restorer) reattach(ctx context.Context) error {
+	if err := rs.turn.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer h.orphans.turn.Release(1)
-	if h.orphans.last.covers(h.orphanScope()) {
+	defer rs.turn.Release(1)
+	if rs.last.covers(rs.orphanScope()) {
 		return nil
 	}
-	s, err := h.scanOrphans(ctx, false)
-	if _, restored := h.o.OSTs.Restored(); err != nil || restored {
+	s, err := rs.scanOrphans(ctx, false)
+	if _, restored := rs.objects.Restored(); err != nil || restored {
 		return err
 	}
 	for _, r := range s.ranges { // Where files have taken everything, there is nothing to decide.
-		if len(s.usedIn(r)) > 0 && h.Orphans().Objects[r.OST] == 0 {
-			err = errors.Join(err, h.o.OSTs.Forget(r))
+		if len(s.usedIn(r)) > 0 && rs.orphans().Objects[r.OST] == 0 {
+			err = errors.Join(err, rs.objects.Forget(r))
 		}
 	}
 	return err
 }
 
-func (h *Healer) reattachInBackground() {
-	if err := h.Reattach(h.ctx); err != nil && h.ctx.Err() == nil {
-		h.o.Log.Warn("looking for the files of kept objects", "err", err)
-		sleep(h.ctx, 5*idleTick)
+func (rs *restorer) reattachInBackground(ctx context.Context) {
+	if err := rs.reattach(ctx); err != nil && ctx.Err() == nil {
+		rs.log.Warn("looking for the files of kept objects", "err", err)
+		sleep(ctx, 5*idleTick)
 	}
 }
 
-// scanOrphans lists the kept objects and gives them back to their files. With exact, on which the destruction of objects rests, it
-// reads all inodes. Otherwise it reads those of the ranges' OSTs, if an object can have been reattached.
+// scanOrphans lists the kept objects and gives them back to their files. With exact, on which the destruction of
+// objects rests, it reads all inodes. Otherwise it reads those of the ranges' OSTs, if an object can have been
+// reattached.
 // Precondition: the turn is held.
-func (h *Healer) scanOrphans(ctx context.Context, exact bool) (*orphanScan, error) {
+func (rs *restorer) scanOrphans(ctx context.Context, exact bool) (*orphanScan, error) {
 	ctx, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
 	s := &orphanScan{
-		h: h, orphanScope: h.orphanScope(),
+		restorer: rs, orphanScope: rs.orphanScope(),
 		byFile: map[fid.FID][]orphan{}, used: map[layout.Stripe]bool{},
 	}
-	h.orphans.last = nil
+	rs.last = nil
 	placed, err := s.list()
 	if err == nil && exact {
-		err = h.o.Files.Watch(ctx, s.noteUse)
+		err = rs.files.Watch(ctx, s.noteUse)
 	} else if err == nil && placed {
-		err = h.o.Files.WatchOSTs(ctx, s.osts(), s.noteUse)
+		err = rs.files.WatchOSTs(ctx, s.osts(), s.noteUse)
 	}
 	if err == nil && placed {
 		err = s.eachFile(func(f fid.FID) error { return s.reattach(ctx, f) })
@@ -142,7 +135,7 @@ func (h *Healer) scanOrphans(ctx context.Context, exact bool) (*orphanScan, erro
 	if err != nil {
 		return nil, err
 	}
-	h.orphans.last = new(s.orphanScope)
+	rs.last = new(s.orphanScope)
 	s.count()
 	return s, nil
 }
@@ -150,12 +143,13 @@ func (h *Healer) scanOrphans(ctx context.Context, exact bool) (*orphanScan, erro
 // list fetches the objects of the ranges, and reports whether any has a placement.
 func (s *orphanScan) list() (placed bool, err error) {
 	for _, r := range s.ranges {
-		err := s.h.o.OSTs.ListObjects(r, false, s.h.link(r.OST).do, func(listed *wirepb.ListedObject) {
+		err := s.restorer.objects.ListObjects(r, false, s.restorer.osts.link(r.OST).do, func(listed *wirepb.ListedObject) {
 			object := listed.Object
 			f := fid.FID{Seq: fid.Seq(object.OwnerSeq), OID: object.OwnerOid}
 			s.byFile[f] = append(s.byFile[f], orphan{
 				Stripe: layout.Stripe{OST: r.OST, Object: fid.ObjectID{Group: object.Group, ID: object.Id}},
-				index:  layout.StripeIndex(object.Stripe), objectState: objectState{blocks: listed.Blocks}, placement: listed.Placement,
+				index:  layout.StripeIndex(object.Stripe), objectState: objectState{blocks: listed.Blocks},
+				placement: listed.Placement,
 			})
 			placed = placed || listed.Placement != nil
 		})
@@ -186,7 +180,7 @@ func (s *orphanScan) unused(f fid.FID) []orphan {
 	s.mu.Lock()
 	list := slices.DeleteFunc(slices.Clone(s.byFile[f]), func(o orphan) bool { return s.used[o.Stripe] })
 	s.mu.Unlock()
-	return slices.DeleteFunc(list, func(o orphan) bool { return s.h.o.OSTs.AwaitsDestroy(o.Stripe) })
+	return slices.DeleteFunc(list, func(o orphan) bool { return s.restorer.objects.AwaitsDestroy(o.Stripe) })
 }
 
 // eachFile calls fn concurrently for the files that objects name. One failure does not hold up the other files.
@@ -210,14 +204,14 @@ func (s *orphanScan) eachFile(fn func(fid.FID) error) error {
 
 func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 	orphans := slices.DeleteFunc(s.unused(f), func(o orphan) bool { return !o.placement.GetComplete() })
-	file, err := s.h.o.Files.File(f)
+	file, err := s.restorer.files.File(f)
 	if err != nil || len(orphans) == 0 {
 		return nil // The scrub reports an inode that cannot be read.
 	}
 	r := reattachment{file: file, states: map[layout.Stripe]objectState{}}
 	for c := range file.Layout.Objects {
 		if o := s.view.osts[c.OST]; !o.ready {
-			if o.expected || file.Writers || !s.h.mayDoWithout(c.OST) {
+			if o.expected || file.Writers || !s.restorer.mayDoWithout(c.OST) {
 				s.awaited.Store(&c.OST)
 				return nil // Another scan follows when the OST's state changes.
 			}
@@ -226,7 +220,7 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 			}
 			continue
 		}
-		state, err := s.h.stat(file, c)
+		state, err := s.restorer.copier.stat(file, c)
 		if err != nil {
 			return err
 		}
@@ -238,7 +232,7 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 		r.states[c.Stripe] = state
 	}
 	for _, o := range orphans { // After the look at the destroy log, which an object leaves only when it is gone.
-		if o.objectState, err = s.h.stat(file, layout.Copy{Stripe: o.Stripe}); err != nil {
+		if o.objectState, err = s.restorer.copier.stat(file, layout.Copy{Stripe: o.Stripe}); err != nil {
 			return err
 		}
 		if !o.missing {
@@ -250,12 +244,12 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 	if len(taken) == 0 {
 		return nil
 	}
-	lacksHistory, err := s.h.hasUnknownSnapshot(r, &l, taken)
+	lacksHistory, err := s.restorer.hasUnknownSnapshot(r, &l, taken)
 	if err != nil {
 		return err
 	}
 	written := slices.ContainsFunc(taken, func(o orphan) bool { return o.writtenSince(file) })
-	return s.h.o.Files.Reattach(ctx, f, written, func(now *heal.File) error {
+	return s.restorer.files.Reattach(ctx, f, written, func(now *heal.File) error {
 		if !sameData(file, now) || now.Ctime != file.Ctime {
 			return errChanged
 		}
@@ -277,27 +271,28 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 	})
 }
 
-// hasUnknownSnapshot reports whether a component that takes parity back is in a snapshot for which none of its objects has a version. So it is on
-// OSTs that have joined after the end of the backup's last snapshot. Snapshots show the present bytes of a coded component, and a snapshot that was
-// destroyed after the backup may have had others. An OST that knows a snapshot to be destroyed causes an error, until the MDT has marked that as gone.
-func (h *Healer) hasUnknownSnapshot(r reattachment, l *layout.Layout, taken []orphan) (bool, error) {
+// hasUnknownSnapshot reports whether a component that takes parity back is in a snapshot for which none of its objects
+// has a version. So it is on OSTs that have joined after the end of the backup's last snapshot. Snapshots show the
+// present bytes of a coded component, and a snapshot that was destroyed after the backup may have had others. An OST
+// that knows a snapshot to be destroyed causes an error, until the MDT has marked that as gone.
+func (rs *restorer) hasUnknownSnapshot(r reattachment, l *layout.Layout, taken []orphan) (bool, error) {
 	for i := range l.Components {
 		if !slices.ContainsFunc(taken, func(o orphan) bool { return o.isParityOf(l, i) }) {
 			continue
 		}
 		c := &l.Components[i]
-		epochs, known, err := h.o.Files.Readers(r.file.FID, c.ID)
+		epochs, known, err := rs.files.Readers(r.file.FID, c.ID)
 		if err != nil {
 			return false, err
 		}
 		if !known { // Any snapshot may have the component.
-			epochs = h.o.Epochs()
+			epochs = rs.epochs()
 		}
 		objects := slices.DeleteFunc(slices.Collect(c.Objects), func(o layout.Copy) bool { return !r.usable(o) })
 		if len(epochs) == 0 || len(objects) == 0 {
 			continue
 		}
-		p := h.newHistoryPass(r.file, objects, epochs)
+		p := rs.copier.newHistoryPass(r.file, objects, epochs)
 		if _, err := p.describe(nil); err != nil {
 			return false, fmt.Errorf("its parity waits until the OSTs have the list of snapshots: %w", err)
 		}
@@ -306,7 +301,8 @@ func (h *Healer) hasUnknownSnapshot(r reattachment, l *layout.Layout, taken []or
 			for member, o := range objects {
 				sound := p.versions[member][version].Sound
 				someVoid = someVoid || !sound
-				someProof = someProof || (sound && r.states[o.Stripe].size > 0) // An object that was never written is sound in any snapshot.
+				// An object that was never written is sound in any snapshot.
+				someProof = someProof || (sound && r.states[o.Stripe].size > 0)
 			}
 			if someVoid && !someProof {
 				return true, nil
@@ -318,12 +314,12 @@ func (h *Healer) hasUnknownSnapshot(r reattachment, l *layout.Layout, taken []or
 
 // mayDoWithout reports whether orphans may replace the copies on an OST that is down: it was given up, or has not
 // been up since the restore. Any other may have newer objects than the orphans are.
-func (h *Healer) mayDoWithout(ost layout.OSTIndex) bool {
-	o := h.o.OSTs.OST(ost)
+func (rs *restorer) mayDoWithout(ost layout.OSTIndex) bool {
+	o := rs.objects.OST(ost)
 	if o == nil {
 		return false
 	}
-	r, restored := h.o.OSTs.Restored()
+	r, restored := rs.objects.Restored()
 	seen := o.Surveyed() || slices.ContainsFunc(r.Kept, func(k osp.Kept) bool { return k.OST == ost })
 	return o.Deactivated() || (restored && !seen)
 }
@@ -339,7 +335,7 @@ func (s *orphanScan) count() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	result.Reattached = uint64(len(s.used))
-	s.h.orphans.result.Store(result)
+	s.restorer.result.Store(result)
 }
 
 // usedIn returns the sorted ids of a range that files list.
@@ -355,20 +351,19 @@ func (s *orphanScan) usedIn(r osp.Kept) (ids []uint64) {
 	return ids
 }
 
-// Claim is osp.Options.Claim. Ranges on OSTs that are down stay kept.
-func (h *Healer) Claim(_ context.Context, destroy bool, settle func(r osp.Kept, used []uint64) error) error {
-	ctx := h.ctx
-	if err := h.awaitRecovery(ctx); err != nil {
+// claim implements Healer.Claim.
+func (rs *restorer) claim(ctx context.Context, destroy bool, settle func(r osp.Kept, used []uint64) error) error {
+	if err := rs.osts.awaitRecovery(ctx); err != nil {
 		return err
 	}
-	if _, err := h.awaitOSTs(ctx, func(layout.OSTIndex) bool { return true }); err != nil {
+	if _, err := rs.osts.awaitOSTs(ctx, func(layout.OSTIndex) bool { return true }); err != nil {
 		return err
 	}
-	if err := h.orphans.turn.Acquire(ctx, 1); err != nil {
+	if err := rs.turn.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer h.orphans.turn.Release(1)
-	s, err := h.scanOrphans(ctx, destroy)
+	defer rs.turn.Release(1)
+	s, err := rs.scanOrphans(ctx, destroy)
 	if err == nil && destroy {
 		err = s.checkUnneeded(ctx)
 	}
@@ -376,11 +371,12 @@ func (h *Healer) Claim(_ context.Context, destroy bool, settle func(r osp.Kept, 
 		return err
 	}
 	if ost := s.awaited.Load(); ost != nil {
-		return fmt.Errorf("files with kept objects also have copies on OST%04x: start it, or close them and deactivate it", uint32(*ost))
+		return fmt.Errorf("files with kept objects also have copies on OST%04x: start it, or close them and deactivate it",
+			uint32(*ost))
 	}
 	var down error
-	for _, r := range h.o.OSTs.KeptRanges() {
-		o := h.o.OSTs.OST(r.OST)
+	for _, r := range rs.objects.KeptRanges() {
+		o := rs.objects.OST(r.OST)
 		if o == nil {
 			continue
 		}
@@ -396,7 +392,7 @@ func (h *Healer) Claim(_ context.Context, destroy bool, settle func(r osp.Kept, 
 			down = fmt.Errorf("%s is down, and its objects are still kept: start it, or run lctl deactivate -P %[1]s", st.Name)
 		}
 	}
-	h.orphans.result.Store(&Orphans{})
+	rs.result.Store(&Orphans{})
 	return down
 }
 
@@ -408,7 +404,7 @@ func (s *orphanScan) checkUnneeded(ctx context.Context) error {
 		if f.IsZero() || len(s.unused(f)) == 0 {
 			return nil
 		}
-		err := s.h.checkWhole(ctx, f)
+		err := s.restorer.copier.checkWhole(ctx, f)
 		if err == nil || errors.Is(err, errChanged) || errors.Is(err, heal.ErrGone) {
 			return err
 		}
@@ -423,44 +419,20 @@ func (s *orphanScan) checkUnneeded(ctx context.Context) error {
 	slices.SortFunc(needy, fid.FID.Compare)
 	var names []string
 	for _, f := range needy[:min(len(needy), namedMax)] {
-		names = append(names, s.h.o.NameOf(f))
+		names = append(names, s.restorer.nameOf(f))
 	}
 	return fmt.Errorf("nothing was destroyed: kept objects may be the last copies of %d files, such as %s. Start all OSTs, "+
 		"or remove these files, or run --keep-orphans and then strake check --repair, which puts the objects into lost+found",
 		len(needy), strings.Join(names, ", "))
 }
 
-// checkWhole returns an error unless each stripe of a file has a copy in sync that reads without one.
-func (h *Healer) checkWhole(ctx context.Context, f fid.FID) error {
-	file, err := h.o.Files.File(f)
-	if err != nil {
-		return err
-	}
-	for s := range stripesOf(&file.Layout) {
-		for _, c := range s.filter(inSync) {
-			s.copies = []layout.Copy{c}
-			if _, err = h.checkStripe(ctx, file, s, map[layout.Stripe]bool{c.Stripe: true}); err == nil {
-				break
-			}
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if !hasAllSets(&file.Layout, func(o layout.Copy) bool { return h.isSound(file, o) }) {
-		return errDamaged
-	}
-	return nil
-}
-
-// CountOrphans counts all objects with data on an OST that no file lists, whether they are in a kept range or not.
-// It reads all inodes. Precondition: the OST is up.
-func (h *Healer) CountOrphans(ctx context.Context, ost layout.OSTIndex) (n int, err error) {
+// countOrphans implements Healer.CountOrphans.
+func (rs *restorer) countOrphans(ctx context.Context, ost layout.OSTIndex) (n int, err error) {
 	ctx, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
-	everything := orphanScope{h.refresh(), []osp.Kept{{OST: ost, First: 1, Last: math.MaxUint64}}}
-	s := &orphanScan{h: h, orphanScope: everything, byFile: map[fid.FID][]orphan{}, used: map[layout.Stripe]bool{}}
-	if err := h.o.Files.Watch(ctx, s.noteUse); err != nil {
+	everything := orphanScope{rs.osts.refresh(), []osp.Kept{{OST: ost, First: 1, Last: math.MaxUint64}}}
+	s := &orphanScan{restorer: rs, orphanScope: everything, byFile: map[fid.FID][]orphan{}, used: map[layout.Stripe]bool{}}
+	if err := rs.files.Watch(ctx, s.noteUse); err != nil {
 		return 0, err
 	}
 	if _, err := s.list(); err != nil {
@@ -469,7 +441,7 @@ func (h *Healer) CountOrphans(ctx context.Context, ost layout.OSTIndex) (n int, 
 	for f := range s.byFile {
 		for _, o := range s.unused(f) { // An object leaves the destroy log only when it is gone, so look again.
 			one := osp.Kept{OST: ost, First: o.Object.ID, Last: o.Object.ID}
-			if err := h.o.OSTs.ListObjects(one, false, h.link(ost).do, func(*wirepb.ListedObject) { n++ }); err != nil {
+			if err := rs.objects.ListObjects(one, false, rs.osts.link(ost).do, func(*wirepb.ListedObject) { n++ }); err != nil {
 				return 0, err
 			}
 		}

@@ -11,14 +11,17 @@ import (
 )
 
 const (
-	// busyLoad is the growth of HealReply.load per second from which applications count as using an OST: 200 small requests, or 13 MB.
+	// busyLoad is the growth of HealReply.load per second from which applications count as using an OST: 200 small
+	// requests, or 13 MB.
 	busyLoad = 200
 	// loadWindow is the shortest time over which that is measured, and loadMemory how long it is remembered.
 	loadWindow = 100 * time.Millisecond
 	loadMemory = time.Second
-	// While applications use an OST and no rate is set, one thread works there, and rests restFactor times as long (BenchmarkRebuild).
+	// While applications use an OST and no rate is set, one thread works there, and rests restFactor times as long
+	// (BenchmarkRebuild).
 	restFactor = 2
-	// A file of up to smallBytes mostly waits for replies, so smallPerThread of them work in the place of that one thread.
+	// A file of up to smallBytes mostly waits for replies, so smallPerThread of them work in the place of that one
+	// thread.
 	smallBytes     = 256 << 10
 	smallPerThread = 8
 	// restMax bounds the rest that one range earns.
@@ -35,7 +38,8 @@ type loadMeter struct {
 func (m *loadMeter) observe(now time.Time, load uint64) (busy bool) {
 	if window := now.Sub(m.at); window >= loadWindow {
 		busy = window < 2*restMax && load > m.load && float64(load-m.load) >= busyLoad*window.Seconds()
-		m.at, m.load = now, load
+		m.at = now
+		m.load = load
 	}
 	return busy
 }
@@ -57,7 +61,8 @@ type thread struct {
 	weight int64
 }
 
-// threadRequest asks for a thread at some OSTs, and with atMDS at the MDS. urgent says that an application waits for the work.
+// threadRequest asks for a thread at some OSTs, and with atMDS at the MDS. urgent says that an application waits for
+// the work.
 type threadRequest struct {
 	osts                 []layout.OSTIndex
 	atMDS, urgent, small bool
@@ -79,7 +84,8 @@ type pacer struct {
 	mds     station                      // guarded by mu
 	running int64                        // guarded by mu
 	next    time.Time                    // no range starts earlier; guarded by mu
-	// queue has the urgent threads and then the others, each in the order of arrival. It is bounded by the healer's workers. guarded by mu
+	// queue has the urgent threads and then the others, each in the order of arrival. It is bounded by the healer's
+	// workers. guarded by mu
 	queue []*thread
 	alarm *time.Timer // ends the earliest rest that keeps a thread waiting; guarded by mu
 }
@@ -152,8 +158,8 @@ func (p *pacer) withdraw(t *thread) {
 	p.grantLocked()
 }
 
-// grantLocked starts the threads that have room. One may pass those that wait for other servers. The first in line keeps a place at each of
-// its stations meanwhile, or they might never have room at the same time.
+// grantLocked starts the threads that have room. One may pass those that wait for other servers. The first in line
+// keeps a place at each of its stations meanwhile, or they might never have room at the same time.
 func (p *pacer) grantLocked() {
 	now := time.Now()
 	var wake time.Time
@@ -194,7 +200,8 @@ func (p *pacer) hasRoomLocked(t *thread, now time.Time) bool {
 	}
 	for _, s := range t.stations {
 		yields := rate == 0 && now.Before(s.busyUntil)
-		if s.running >= threads || yields && s.weight+t.weight > smallPerThread {
+		overweight := yields && s.weight+t.weight > smallPerThread
+		if s.running >= threads || overweight {
 			return false
 		}
 	}

@@ -28,27 +28,30 @@ func setsOf(l *layout.Layout) (sets []stripe) {
 
 // setCheck is the check of one set.
 type setCheck struct {
-	h    *Healer
-	file *heal.File
-	c    *layout.Component
-	set  layout.Set
-	// byUser says that a user waits. The disks are then read past their caches, which for a scrub each OST does by itself.
+	coder *coder
+	file  *heal.File
+	c     *layout.Component
+	set   layout.Set
+	// byUser says that a user waits. The disks are then read past their caches, which for a scrub each OST does by
+	// itself.
 	byUser bool
-	// rewrites says that parity which differs is made anew. The data wins, since it is what applications have been reading.
+	// rewrites says that parity which differs is made anew. The data wins, since it is what applications have been
+	// reading.
 	rewrites bool
 }
 
 // checkRange is verifyRange for a set.
 func (k setCheck) checkRange(ctx context.Context, start uint64) (found []difference, next uint64, err error) {
-	v := k.h.view.Load()
+	v := k.coder.osts.view.Load()
 	var shards []layout.Copy
 	for shard := range k.set.Domains() {
 		o, present := k.c.ShardAt(k.set.Index(shard))
 		ost := v.osts[o.OST]
-		switch skips := k.rewrites && (!present || !ost.ready && !ost.expected); {
-		case skips && k.h.coder.mismatches.has(k.file.FID):
+		isDown := !ost.ready && !ost.expected
+		switch skips := k.rewrites && (!present || isDown); {
+		case skips && k.coder.mismatches.has(k.file.FID):
 			return nil, 0, errors.New("its parity does not fit, and cannot be made anew while an object is lost or its OST is down")
-		case skips: // The resync that follows mends that, or tells of it.
+		case skips: // The resync that follows repairs that, or tells of it.
 			return nil, extent.EOF, nil
 		case !present && k.c.IsParity(o.Index):
 			return nil, 0, errors.New("it has lost parity that is not made anew yet: run lfs mirror resync")
@@ -61,10 +64,10 @@ func (k setCheck) checkRange(ctx context.Context, start uint64) (found []differe
 		}
 		shards = append(shards, o)
 	}
-	p := k.h.newSetPass(k.file, k.c, shards[:k.set.Data], shards[k.set.Data:])
+	p := k.coder.copier.newSetPass(k.file, k.c, shards[:k.set.Data], shards[k.set.Data:])
 	p.compare = true
 	if !k.byUser {
-		p.pace = k.h.pace
+		p.pace = k.coder.copier.pace
 	}
 	r := &heldRange{start: start}
 	err = p.withTransport(ctx, r, func(r *heldRange) (err error) {
@@ -78,7 +81,7 @@ func (k setCheck) checkRange(ctx context.Context, start uint64) (found []differe
 		return p.computeTargets(r)
 	})
 	if missing, ok := errors.AsType[missingError](err); ok {
-		if now, err := k.h.o.Files.File(k.file.FID); err != nil || now.Layout.Gen != k.file.Layout.Gen {
+		if now, err := k.coder.files.File(k.file.FID); err != nil || now.Layout.Gen != k.file.Layout.Gen {
 			return nil, 0, errChanged
 		}
 		_, o := k.file.Layout.FindCopy(missing.object)
@@ -102,27 +105,15 @@ func (k setCheck) reportLost(o layout.Copy) []difference {
 	return []difference{{target: o, ext: extent.Extent{Start: first, End: max(k.c.LengthAt(o.Index), first+1)}, damaged: true}}
 }
 
-// findDamage reads a range of all members from their disks, and notes the blocks that fail their checksums.
-func (p *setPass) findDamage(r *heldRange) error {
-	shards, err := r.describe(wirepb.HealRequest_DIGEST, len(r.holds), true)
-	for i := 0; err == nil && i < len(shards); i++ {
-		for _, run := range soundRuns(nil, shards[i], 0, len(shards[i].kinds)) {
-			if run.damaged {
-				p.differing = append(p.differing, difference{target: r.holds[i].Copy, ext: run.extent(r.start), damaged: true})
-			}
-		}
-	}
-	return err
-}
-
 func (k setCheck) rewrite(ctx context.Context, shards []layout.Copy, start uint64) error {
-	p := k.h.newSetPass(k.file, k.c, shards[:k.set.Data], shards[k.set.Data:])
+	p := k.coder.copier.newSetPass(k.file, k.c, shards[:k.set.Data], shards[k.set.Data:])
 	p.rewrites = true
 	if err := p.onRange(ctx, &heldRange{start: start}); err != nil {
 		return err
 	}
-	k.h.o.Log.Warn("parity that did not fit its data is made anew", "fid", k.file.FID.String(), "component", k.c.ID, "offset", start)
-	_, err := k.h.confirm([]*pass{p.pass})
+	k.coder.log.Warn("parity that did not fit its data is made anew", "fid", k.file.FID.String(), "component", k.c.ID,
+		"offset", start)
+	_, err := k.coder.copier.confirm([]*pass{p.pass})
 	return err
 }
 
@@ -132,7 +123,8 @@ func (k setCheck) verifyRange(ctx context.Context, start uint64) (found []*wirep
 	for _, d := range differences[:min(len(differences), differencesMax)] {
 		first, last := d.target.Index, d.target.Index
 		if k.c.IsParity(first) {
-			first, last = k.set.Index(0), k.set.Index(int(k.set.Data)-1)
+			first = k.set.Index(0)
+			last = k.set.Index(int(k.set.Data) - 1)
 		}
 		bytes := extent.Extent{Start: k.c.FileOffset(first, d.ext.Start), End: k.c.FileOffset(last, d.ext.End-1) + 1}
 		found = append(found, &wirepb.MirrorDifference{
@@ -141,12 +133,13 @@ func (k setCheck) verifyRange(ctx context.Context, start uint64) (found []*wirep
 		})
 	}
 	if slices.ContainsFunc(differences, difference.isMismatch) {
-		k.h.coder.noteMismatch(k.file.FID)
+		k.coder.noteMismatch(k.file.FID)
 	}
 	return found, next, err
 }
 
-// The journal's keys for the scrub of parity: the end of the MDT's scrub that it has followed last, and the file that it has come to.
+// The journal's keys for the scrub of parity: the end of the MDT's scrub that it has followed last, and the file that
+// it has come to.
 const (
 	parityDoneKey = "parity/done"
 	paritySeqKey  = "parity/seq"
@@ -156,11 +149,11 @@ const (
 // paritySaveEvery bounds the checks that a restart repeats.
 const paritySaveEvery = time.Minute
 
-// scrubParity checks all coded files, if a scrub of the MDT has ended since it last did. It yields to applications as a rebuild does.
+// scrubParity checks all coded files, if a scrub of the MDT has ended since it last did. It yields to applications as a
+// rebuild does.
 func (k *coder) scrubParity() {
-	h := k.h
-	j, scrubbed := h.o.Journal, h.o.Scrubbed()
-	if j == nil || scrubbed.IsZero() || j.get(parityDoneKey) == uint64(scrubbed.UnixNano()) || !h.census.Load().hasCodes() {
+	j, scrubbed := k.journal, k.scrubbed()
+	if j == nil || scrubbed.IsZero() || j.get(parityDoneKey) == uint64(scrubbed.UnixNano()) || !k.counts().hasCodes() {
 		return
 	}
 	savePlace := func(f fid.FID) error {
@@ -168,35 +161,35 @@ func (k *coder) scrubParity() {
 		_, errOID := j.put(parityOIDKey, uint64(f.OID))
 		return errors.Join(errSeq, errOID)
 	}
-	saved, after := time.Now(), fid.FID{Seq: fid.Seq(j.get(paritySeqKey)), OID: uint32(j.get(parityOIDKey))}
-	err := h.o.Files.Scan(h.ctx, after, func(file *heal.File) bool {
+	saved := time.Now()
+	after := fid.FID{Seq: fid.Seq(j.get(paritySeqKey)), OID: uint32(j.get(parityOIDKey))}
+	err := k.files.Scan(k.ctx, after, func(file *heal.File) bool {
 		k.scrubFile(file)
-		if time.Since(saved) < paritySaveEvery || h.ctx.Err() != nil {
+		if time.Since(saved) < paritySaveEvery || k.ctx.Err() != nil {
 			return true
 		}
 		saved = time.Now()
 		return savePlace(file.FID) == nil
 	})
-	if err = errors.Join(err, h.ctx.Err()); err == nil {
+	if err = errors.Join(err, k.ctx.Err()); err == nil {
 		_, err = j.put(parityDoneKey, uint64(scrubbed.UnixNano()))
 		err = errors.Join(err, savePlace(fid.FID{}))
-		h.counters.parityScrubs.Inc()
+		k.counters.parityScrubs.Inc()
 	}
-	if err != nil && h.ctx.Err() == nil {
-		h.o.Log.Warn("checking the parity of coded files", "err", err)
-		sleep(h.ctx, damageBackoffMax)
+	if err != nil && k.ctx.Err() == nil {
+		k.log.Warn("checking the parity of coded files", "err", err)
+		sleep(k.ctx, damageBackoffMax)
 	}
 }
 
 // scrubFile passes over a set that is degraded or changes meanwhile. Other steps see to those.
 func (k *coder) scrubFile(file *heal.File) {
-	h := k.h
 	for _, s := range setsOf(&file.Layout) {
-		check := setCheck{h: h, file: file, c: s.component, set: s.component.SetOf(s.index)}
-		for start := uint64(0); start != extent.EOF && h.ctx.Err() == nil; {
-			found, next, err := check.verifyRange(h.ctx, start)
+		check := setCheck{coder: k, file: file, c: s.component, set: s.component.SetOf(s.index)}
+		for start := uint64(0); start != extent.EOF && k.ctx.Err() == nil; {
+			found, next, err := check.verifyRange(k.ctx, start)
 			if isDamage(err) || slices.ContainsFunc(found, (*wirepb.MirrorDifference).GetDamaged) {
-				h.noteDamage(file.FID)
+				k.queue.noteDamage(file.FID)
 			}
 			if err != nil {
 				break

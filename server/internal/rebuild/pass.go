@@ -4,13 +4,17 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/heal"
+	"github.com/strakefs/strake/server/osp"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -37,9 +41,9 @@ var errDamaged = errors.New("it has blocks that no copy in sync can supply: rest
 
 // pass is one walk over copies of a stripe.
 type pass struct {
-	h    *Healer
-	kind passKind
-	pace *pacer
+	copier *copier
+	kind   passKind
+	pace   *pacer
 	// file is as it was before the pass. fence is its generation if the pass sets fences, and 0 otherwise.
 	file    *heal.File
 	fence   uint32
@@ -49,7 +53,7 @@ type pass struct {
 	compare bool
 	// patience is how often the first range is tried again.
 	patience int
-	// advance, if not nil, is told the size of each range with data that is done.
+	// advance, if not nil, is called with the size of each range with data that is done.
 	advance func(bytes uint64)
 
 	lost     atomic.Bool
@@ -62,17 +66,18 @@ type pass struct {
 
 // newPass makes a pass over copies of one stripe.
 // Precondition: for a copy or a comparison, file is the result of an own change.
-func (h *Healer) newPass(kind passKind, file *heal.File, copies []layout.Copy) *pass {
-	p := &pass{h: h, kind: kind, pace: h.express, file: file, patience: holdTries}
+func (cp *copier) newPass(kind passKind, file *heal.File, copies []layout.Copy) *pass {
+	p := &pass{copier: cp, kind: kind, pace: cp.express, file: file, patience: holdTries}
 	if kind == passCopy || kind == passCompare {
 		p.fence = file.Layout.Gen
 	}
 	if kind == passCopy {
-		p.pace = h.pace
+		p.pace = cp.pace
 	}
 	for _, c := range copies {
-		p.members = append(p.members, &member{Copy: c, link: h.link(c.OST), object: &wirepb.Object{
-			Group: c.Object.Group, Id: c.Object.ID, OwnerSeq: uint64(file.FID.Seq), OwnerOid: file.FID.OID, Stripe: uint32(c.Index),
+		p.members = append(p.members, &member{Copy: c, link: cp.osts.link(c.OST), object: &wirepb.Object{
+			Group: c.Object.Group, Id: c.Object.ID, OwnerSeq: uint64(file.FID.Seq), OwnerOid: file.FID.OID,
+			Stripe: uint32(c.Index),
 		}})
 	}
 	return p
@@ -96,8 +101,8 @@ func (p *pass) valid(l *layout.Layout) bool {
 	})
 }
 
-// mend makes the members equal in one range.
-func (p *pass) mend(ctx context.Context, r *heldRange) error {
+// equalizeRange makes the members equal in one range.
+func (p *pass) equalizeRange(ctx context.Context, r *heldRange) error {
 	r.direct = p.canFetch()
 	for {
 		err := p.withRange(ctx, r, p.equalize)
@@ -118,10 +123,11 @@ func (p *pass) mend(ctx context.Context, r *heldRange) error {
 	}
 }
 
-// raise sets Since of the stripe's copies to a new generation, that of the first member only if asked to. Copies that are not overwritten
-// are included: they would let a client give up the source, while an overwritten copy stays in sync without the client's write.
+// raise sets Since of the stripe's copies to a new generation, that of the first member only if asked to. Copies that
+// are not overwritten are included: they would let a client give up the source, while an overwritten copy stays in sync
+// without the client's write.
 func (p *pass) raise(ctx context.Context, first bool) error {
-	_, err := p.h.o.Files.Change(ctx, p.file.FID, func(file *heal.File) error {
+	_, err := p.copier.files.Change(ctx, p.file.FID, func(file *heal.File) error {
 		if !p.valid(&file.Layout) {
 			return errChanged
 		}
@@ -141,14 +147,14 @@ func raiseSince(l *layout.Layout, source layout.Stripe, sourceToo bool) {
 	}
 }
 
-// run fences the members and makes them equal. What clients write after the first range reaches all members, so the pass neither chases a
-// growing file nor needs to hold the holes that it skips.
+// run fences the members and makes them equal. What clients write after the first range reaches all members, so the
+// pass neither chases a growing file nor needs to hold the holes that it skips.
 func (p *pass) run(ctx context.Context) error {
 	first := &heldRange{whole: true}
-	if err := p.mend(ctx, first); err != nil {
+	if err := p.equalizeRange(ctx, first); err != nil {
 		return err
 	}
-	return p.eachRange(ctx, first.next(), first.holds[0].state.Size, p.mend)
+	return p.eachRange(ctx, first.next(), first.holds[0].state.Size, p.equalizeRange)
 }
 
 // eachRange runs fn on the ranges from next to size that are no holes, on several at once.
@@ -177,27 +183,29 @@ func (p *pass) eachRange(ctx context.Context, next, size uint64, fn func(context
 
 // runHistory follows run, with the same copies or more.
 func (p *pass) runHistory(ctx context.Context, copies []layout.Copy) (err error) {
-	p.history, err = p.h.equalizeHistory(ctx, p.file, copies, false)
+	p.history, err = p.copier.equalizeHistory(ctx, p.file, copies, false)
 	return err
 }
 
 // confirm makes the passes' OSTs commit, and returns the passes that count. The error is that of another one.
-func (h *Healer) confirm(passes []*pass) (good []*pass, failure error) {
+func (cp *copier) confirm(passes []*pass) (good []*pass, failure error) {
 	commits := map[layout.OSTIndex]error{}
 	for _, p := range passes {
 		for _, m := range p.involved() {
 			commits[m.OST] = nil
 		}
 	}
-	h.commitAll(commits)
+	cp.osts.commitAll(commits) // Before the checks: they must notice a restart that has lost the pass's writes.
 	for _, p := range passes {
 		var err error
 		for _, m := range p.members {
-			err = cmp.Or(err, commits[m.OST], p.checkFence(m))
+			fenceErr := p.checkFence(m) // Also after a failure, so that the file's job learns of a newer fence.
+			err = cmp.Or(err, commits[m.OST], fenceErr)
 		}
 		if p.history != nil && p.history.changed {
 			for _, m := range p.history.members {
-				err = cmp.Or(err, commits[m.OST], p.history.checkFence(m))
+				fenceErr := p.history.checkFence(m)
+				err = cmp.Or(err, commits[m.OST], fenceErr)
 			}
 		}
 		failure = cmp.Or(failure, err)
@@ -224,6 +232,65 @@ func (p *pass) checkFence(m *member) error {
 	case state.Fence < p.fence:
 		return errors.New("a client that is too old for mirrors has written it meanwhile")
 	}
-	p.h.consider(p.file.FID, func(j *job) { j.fence = max(j.fence, state.Fence) })
+	p.copier.jobs.noteFence(p.file.FID, state.Fence)
 	return errChanged
+}
+
+// repair rewrites the ranges in which m is damaged.
+func (p *pass) repair(ctx context.Context, m *member) error {
+	for start := uint64(0); start < layout.MaxObjectSize; start += rangeBytes {
+		found, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_FIND_DAMAGE, Start: start})
+		if err != nil {
+			return err
+		}
+		if found.Next == extent.EOF {
+			break
+		}
+		start = max(start, found.Next&^(rangeBytes-1))
+		if err := p.equalizeRange(ctx, &heldRange{start: start}); err != nil {
+			return err
+		}
+	}
+	if p.repaired.Load() > 0 {
+		if _, err := p.copier.confirm([]*pass{p}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// noteRepairs makes an event of the blocks that the pass has repaired.
+func (p *pass) noteRepairs() {
+	if n := p.repaired.Load(); n > 0 {
+		p.copier.log.note(stats.Event{
+			Kind:    stats.EventDamage,
+			Subject: p.file.FID.String(),
+			Title:   "was repaired from another copy",
+			Cause:   fmt.Sprintf("damaged blocks: %d", n),
+		})
+	}
+}
+
+// placement describes the target of a copy pass.
+func (p *pass) placement() *wirepb.Placement {
+	component, target := p.file.Layout.FindCopy(p.members[1].Stripe)
+	return p.placementOf(component, *target)
+}
+
+// placementOf describes an object that the pass fills for component c.
+func (p *pass) placementOf(c *layout.Component, object layout.Copy) *wirepb.Placement {
+	placement := osp.PlacementOf(&p.file.Attr, &p.file.Layout, c, object)
+	placement.DataId = p.file.DataID.AppendKey(nil)
+	return placement
+}
+
+// markComplete stores in the target of a copy pass that it has all data. That has to be on disk before the copy that
+// it replaces is destroyed, so it precedes confirm.
+func (p *pass) markComplete() error {
+	placement := p.placement()
+	placement.Complete = true
+	_, err := p.members[1].heal(&wirepb.HealRequest{
+		Verb: wirepb.HealRequest_STAT, Placement: placement, Uid: p.file.UID, Gid: p.file.GID, Project: p.file.ProjID,
+	})
+	return err
 }

@@ -28,17 +28,18 @@ func (s step) String() string {
 	return [...]string{"tidy", "align", "repair", "thaw", "compare", "reconstruct", "copy", "encode", "settle"}[s]
 }
 
-// order names the objects that are to leave their OSTs, each with the OSTs that it may go to; none stands for any.
-type order map[layout.Stripe][]layout.OSTIndex
+// departures names the objects that are to leave their OSTs, each with the OSTs that it may go to; none stands for any.
+type departures map[layout.Stripe][]layout.OSTIndex
 
 // situation is all that decides what is done with a file.
 type situation struct {
 	*view
-	file  *heal.File
-	order order
+	file       *heal.File
+	departures departures
 	// align is nil unless a pending snapshot waits for the file.
 	align *alignment
-	// damaged says that an OST lists the file as damaged. fence is the highest layout fence that has refused one of its clients.
+	// damaged says that an OST lists the file as damaged. fence is the highest layout fence that has refused one of its
+	// clients.
 	damaged bool
 	fence   uint32
 	coding  coding
@@ -51,9 +52,9 @@ type transfer struct {
 	target layout.Copy
 	places []layout.OSTIndex
 	bytes  uint64
-	// sources counts the copies that can be read. ordered says that only an order asks for the transfer.
-	sources int
-	ordered bool
+	// sources counts the copies that can be read. onlyMoves says that no lack of redundancy calls for the transfer.
+	sources   int
+	onlyMoves bool
 	// makesRoom says that the target may take of its OST's headroom, since larger objects go once it is filled.
 	makesRoom bool
 }
@@ -80,25 +81,28 @@ func (x situation) plan() (p plan) {
 	}
 	copies, shards := x.transfers(), x.replacements()
 	p.transfers = slices.Concat(shards, copies)
-	p.needs[stepCopy], p.needs[stepReconstruct] = len(copies) > 0, len(shards) > 0
-	p.needs[stepThaw], p.needs[stepEncode] = x.toThaw() != nil, x.toEncode() != nil
+	p.needs[stepCopy] = len(copies) > 0
+	p.needs[stepReconstruct] = len(shards) > 0
+	p.needs[stepThaw] = x.toThaw() != nil
+	p.needs[stepEncode] = x.toEncode() != nil
 	reachable := true
 	for c := range writableObjects(l) {
 		reachable = reachable && (!inSync(c) || x.osts[c.OST].ready)
 	}
-	p.needs[stepCompare] = x.doubted() && (reachable || !l.Unsettled)
+	p.needs[stepCompare] = x.needsVerification() && (reachable || !l.Unsettled)
 	p.needs[stepSettle] = l.Unsettled && reachable && !p.needs[stepCompare]
 	return p
 }
 
-// uncheckedOST returns an OST that keeps the doubt about a settled file alive. Its object may be the missing one, and no OST reports that.
-// With snapshots, the OST may also have been put back, and lack the history of an empty object.
+// uncheckedOST returns an OST that prevents the verification of a file in sync. Its object may be the missing one, and
+// no OST reports that. With snapshots, the OST may also have been rolled back, and lack the history of an empty object.
 func (x situation) uncheckedOST(hasSnapshots bool) (layout.OSTIndex, bool) {
 	for s := range stripesAndShardsOf(&x.file.Layout) {
 		for _, c := range s.filter(inSync) {
 			o := x.osts[c.OST]
 			awaitsAbsent := s.component.Coded() || hasSnapshots
-			if o.expected || awaitsAbsent && !o.ready && !o.overdue {
+			mayReturn := !o.ready && !o.overdue
+			if o.expected || (awaitsAbsent && mayReturn) {
 				return c.OST, true
 			}
 		}
@@ -116,8 +120,9 @@ func (x situation) lastUpset() (at time.Time) {
 	return at
 }
 
-func (x situation) doubted() bool {
-	return x.file.Compare || x.file.Layout.Unsettled && x.lastUpset().After(x.file.Since)
+func (x situation) needsVerification() bool {
+	mayHaveLostWrites := x.file.Layout.Unsettled && x.lastUpset().After(x.file.Since)
+	return x.file.Compare || mayHaveLostWrites
 }
 
 // tidy makes the changes to the file's layout that need no data, and reports whether there were any.
@@ -128,18 +133,23 @@ func (x situation) tidy(l *layout.Layout) (changed bool) {
 	for s := range stripesOf(l) {
 		for i := range s.copies {
 			if c := &s.copies[i]; c.State == layout.Failed {
-				c.State, changed = layout.Stale, true
+				c.State = layout.Stale
+				changed = true
 			}
 		}
 		if primary := x.bestPrimary(s); l.Unsettled && primary != s.primary() {
-			s.component.Stripes[s.index], changed = primary, true
+			s.component.Stripes[s.index] = primary
+			changed = true
 		}
 		var drop []layout.Copy
 		for _, m := range s.mirrors {
 			drop = append(drop, x.surplus(s, m)...)
 		}
 		if len(drop) > 0 {
-			s.component.Copies, changed = slices.DeleteFunc(s.component.Copies, func(c layout.Copy) bool { return slices.Contains(drop, c) }), true
+			s.component.Copies = slices.DeleteFunc(s.component.Copies, func(c layout.Copy) bool {
+				return slices.Contains(drop, c)
+			})
+			changed = true
 		}
 	}
 	if slices.ContainsFunc(l.Components, func(c layout.Component) bool {
@@ -158,7 +168,8 @@ const (
 	sameStart = 10 * time.Second
 )
 
-// bestPrimary is the copy that an unsettled stripe should be read from. An OST that is down or has restarted may have lost writes.
+// bestPrimary is the copy that a write-pending stripe should be read from. An OST that is down or has restarted may
+// have lost writes.
 func (x situation) bestPrimary(s stripe) layout.Stripe {
 	was, since := x.osts[s.primary().OST], x.file.Since
 	for _, c := range x.sources(s) {
@@ -173,8 +184,8 @@ func (x situation) bestPrimary(s stripe) layout.Stripe {
 }
 
 func (x situation) leaving(c layout.Copy) bool {
-	_, ordered := x.order[c.Stripe]
-	return ordered
+	_, leaves := x.departures[c.Stripe]
+	return leaves
 }
 
 // stays reports whether there is no reason to replace a copy by one elsewhere.
@@ -203,7 +214,8 @@ func (x situation) surplus(s stripe, m layout.Mirror) []layout.Copy {
 	return nil
 }
 
-// transfers returns one transfer for each stripe that needs any and has a source. Missing copies go before those that only move.
+// transfers returns one transfer for each stripe that needs any and has a source. Missing copies go before those that
+// only move.
 func (x situation) transfers() (list []transfer) {
 	for s := range stripesOf(&x.file.Layout) {
 		sources := x.sources(s)
@@ -213,11 +225,13 @@ func (x situation) transfers() (list []transfer) {
 			if !ok || len(sources) == 0 {
 				continue
 			}
-			t.component, t.bytes, t.sources = s.component.ID, s.bytes(x.file), len(sources)
+			t.component = s.component.ID
+			t.bytes = s.bytes(x.file)
+			t.sources = len(sources)
 			if i := slices.IndexFunc(sources, func(c layout.Copy) bool { return c.Mirror == m.ID }); i < 0 {
 				found = slices.Insert(found, 0, t)
 			} else {
-				t.ordered = x.leaving(sources[i])
+				t.onlyMoves = x.leaving(sources[i])
 				found = append(found, t)
 			}
 		}
@@ -244,10 +258,11 @@ func (x situation) transferOf(s stripe, m layout.Mirror) (t transfer, ok bool) {
 	}
 	t = transfer{target: layout.Copy{Index: s.index, Mirror: m.ID}, places: x.places(s, m)}
 	for _, c := range copies {
-		if only := x.order[c.Stripe]; len(only) > 0 {
+		if only := x.departures[c.Stripe]; len(only) > 0 {
 			t.places = slices.DeleteFunc(t.places, func(ost layout.OSTIndex) bool { return !slices.Contains(only, ost) })
 		}
-		if o := x.osts[c.OST]; len(t.places) == 0 && !inSync(c) && o.ready && !o.full { // A copy in a bad place is better than none.
+		// A copy in a bad place is better than none.
+		if o := x.osts[c.OST]; len(t.places) == 0 && !inSync(c) && o.ready && !o.full {
 			return transfer{target: c}, true
 		}
 	}

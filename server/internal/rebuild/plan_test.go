@@ -20,7 +20,7 @@ import (
 // primary first: OST, mirror, and state (i, f, s or y for Syncing).
 func situationOf(osts string, mirrors int, copies, flags string) situation {
 	now := time.Now()
-	x := situation{view: &view{osts: map[layout.OSTIndex]ostState{}}, file: &heal.File{Layout: layout.Plain(1, 1<<20), Since: now}, order: order{}}
+	x := situation{view: &view{osts: map[layout.OSTIndex]ostState{}}, file: &heal.File{Layout: layout.Plain(1, 1<<20), Since: now}, departures: departures{}}
 	for i, word := range strings.Fields(osts) {
 		is := func(state string) bool { return strings.Contains(word, ":"+state) }
 		o := ostState{Location: osp.Location{Domain: word[:1]}, overdue: is("dead"), away: is("dead") || is("down"), full: is("full")}
@@ -37,7 +37,7 @@ func situationOf(osts string, mirrors int, copies, flags string) situation {
 			o.started = o.calm
 		}
 		if x.osts[layout.OSTIndex(i)] = o; is("drain") {
-			x.order[layout.Stripe{OST: layout.OSTIndex(i)}] = nil
+			x.departures[layout.Stripe{OST: layout.OSTIndex(i)}] = nil
 		}
 		if is("pool") {
 			x.pools = map[string][]layout.OSTIndex{"p": {layout.OSTIndex(i)}}
@@ -214,7 +214,7 @@ func TestBalanceGoesByCapacity(t *testing.T) {
 
 func TestCensusDoesNotAllocate(t *testing.T) {
 	x, plain := situationOf("a b:down a", 2, "01i 12i", ""), situationOf("a", 0, "01i", "")
-	c := newCensus(x.view)
+	c := newFileCounts(x.view)
 	c.Change(nil, &x.file.Layout, 1)
 	n := testing.AllocsPerRun(10, func() {
 		c.Change(&x.file.Layout, &plain.file.Layout, 1)
@@ -228,7 +228,7 @@ func TestCensusDoesNotAllocate(t *testing.T) {
 func TestCensusTellsAFullOSTFromAMissingDomain(t *testing.T) {
 	for osts, want := range map[string]int64{"a b:down c:full": 1, "a b:down a:full": 0} {
 		x := situationOf(osts, 2, "01i 12i", "")
-		c := newCensus(x.view)
+		c := newFileCounts(x.view)
 		if c.Change(nil, &x.file.Layout, 1); c.unplaced != 1 || c.noSpace != want {
 			t.Errorf("%s: %d unplaced, %d for lack of room", osts, c.unplaced, c.noSpace)
 		}
@@ -242,7 +242,7 @@ func TestCensusOfShapesIsThatOfLayouts(t *testing.T) {
 	random := rand.New(rand.NewPCG(seed, seed))
 	v := situationOf("a b:down a c:dead d:full b e:off", 0, "01i", "").view
 	v.pools = map[string][]layout.OSTIndex{"small": {0, 1}}
-	ofLayouts, ofShapes := newCensus(v), newCensus(v)
+	ofLayouts, ofShapes := newFileCounts(v), newFileCounts(v)
 	var shaper record.Shaper
 	var decoded layout.Layout
 	for range 1000 {

@@ -36,7 +36,8 @@ func (r *heldRange) next() uint64 {
 	return max(r.start+rangeBytes, next&^(rangeBytes-1))
 }
 
-// describe asks the first count copies for their blocks, in parallel. A reply also proves that its hold has lasted until all were granted.
+// describe asks the first count copies for their blocks, in parallel. A reply also proves that its hold has lasted
+// until all were granted.
 func (r *heldRange) describe(verb wirepb.HealRequest_Verb, count int, uncached bool) ([]blockMap, error) {
 	copies := make([]blockMap, len(r.holds))
 	var all errgroup.Group
@@ -44,11 +45,15 @@ func (r *heldRange) describe(verb wirepb.HealRequest_Verb, count int, uncached b
 		copies[i].syncing = !inSync(h.Copy)
 		if i < count {
 			all.Go(func() error {
-				reply, err := h.heal(&wirepb.HealRequest{Verb: verb, Hold: h.number, Start: r.start, End: r.start + rangeBytes, Uncached: uncached})
+				reply, err := h.heal(&wirepb.HealRequest{
+					Verb: verb, Hold: h.number, Start: r.start, End: r.start + rangeBytes, Uncached: uncached,
+				})
 				if err == nil && len(reply.Kinds) > rangeBytes/blockBytes {
-					return status.Errorf(status.Protocol, "%s describes %d blocks of one range", h.link.Name(), len(reply.Kinds))
+					return status.Errorf(status.Protocol, "%s describes %d blocks of one range",
+						h.link.Name(), len(reply.Kinds))
 				}
-				copies[i].kinds, copies[i].digests = reply.GetKinds(), reply.GetDigests()
+				copies[i].kinds = reply.GetKinds()
+				copies[i].digests = reply.GetDigests()
 				return err
 			})
 		}
@@ -56,7 +61,8 @@ func (r *heldRange) describe(verb wirepb.HealRequest_Verb, count int, uncached b
 	return copies, all.Wait()
 }
 
-// raiseError asks for pass.raise, which cannot be done while holds are held. primary says that the first member is to be written too.
+// raiseError asks for pass.raise, which cannot be done while holds are held. primary says that the first member is to
+// be written too.
 type raiseError struct{ primary bool }
 
 func (raiseError) Error() string { return "a copy must not be overwritten yet" }
@@ -117,7 +123,10 @@ func (p *pass) resize(r *heldRange) error {
 		if h.state.Size != want.Size && !p.mayOverwrite(r, i) {
 			return raiseError{}
 		}
-		request := &wirepb.HealRequest{Verb: wirepb.HealRequest_RESIZE, Hold: h.number, Start: want.Size, MtimeSec: want.MtimeSec, MtimeNsec: want.MtimeNsec}
+		request := &wirepb.HealRequest{
+			Verb: wirepb.HealRequest_RESIZE, Hold: h.number, Start: want.Size, MtimeSec: want.MtimeSec,
+			MtimeNsec: want.MtimeNsec,
+		}
 		if _, err := h.heal(request); err != nil {
 			return err
 		}
@@ -127,12 +136,14 @@ func (p *pass) resize(r *heldRange) error {
 
 // apply carries out a fix. Its requests state no mtime, and so leave that of the object alone.
 func (p *pass) apply(r *heldRange, f fix) (err error) {
-	from, to, ext := r.holds[f.from], r.holds[f.to], f.extent(r.start)
+	from := r.holds[f.from]
+	to := r.holds[f.to]
+	ext := f.extent(r.start)
 	defer func() {
 		if err == nil && f.damaged {
 			p.repaired.Add(int64(f.end - f.first))
 			if inSync(to.Copy) { // A stale copy lacks blocks for other reasons than its disk, such as a rollback.
-				p.h.countRepair(to.link.Name(), int64(f.end-f.first))
+				p.copier.countRepair(to.link.Name(), int64(f.end-f.first))
 			}
 		}
 	}()
@@ -140,7 +151,10 @@ func (p *pass) apply(r *heldRange, f fix) (err error) {
 		return fmt.Errorf("its copies on %s and %s differ in size", from.link.Name(), to.link.Name())
 	}
 	if f.hole {
-		err := to.link.do(&rpc.Request{Op: wire.OpPunch, Body: &wirepb.PunchRequest{Object: to.object, Lock: to.number, Start: ext.Start, End: ext.End}})
+		err := to.link.do(&rpc.Request{
+			Op:   wire.OpPunch,
+			Body: &wirepb.PunchRequest{Object: to.object, Lock: to.number, Start: ext.Start, End: ext.End},
+		})
 		if !errors.Is(err, status.NotSupport) {
 			return err
 		}
@@ -155,8 +169,8 @@ func (p *pass) apply(r *heldRange, f fix) (err error) {
 	}
 	r.copied += uint64(n)
 	if p.kind == passCopy {
-		p.h.o.Files.Copied(r.file.FID, int64(n))
+		p.copier.files.Copied(r.file.FID, int64(n))
 	}
-	p.h.counters.copied.Add(int64(n))
+	p.copier.counters.copied.Add(int64(n))
 	return nil
 }

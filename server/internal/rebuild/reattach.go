@@ -42,9 +42,9 @@ func (o orphan) overtaken(file *heal.File) bool {
 	return file.Mtime.Go().UnixNano() != p.Mtime && file.Mtime != o.mtime && file.Ctime.Go().UnixNano() > p.Ctime
 }
 
-// hasHistoryOf reports whether the orphan has the history that the file's snapshots read. A rebuild or a move passes that on, and
-// states the file's data ID. A migration does neither. An equal ctime rules a migration out too. That serves objects of 0.3.0, which state no
-// data ID, and files whose data ID an earlier reattachment has changed.
+// hasHistoryOf reports whether the orphan has the history that the file's snapshots read. A rebuild or a move passes
+// that on, and states the file's data ID. A migration does neither. An equal ctime rules a migration out too. That
+// serves objects of 0.3.0, which state no data ID, and files whose data ID an earlier reattachment has changed.
 func (o orphan) hasHistoryOf(file *heal.File) bool {
 	if id, err := fid.FromKey(o.placement.DataId); err == nil && id == file.DataID {
 		return true
@@ -172,7 +172,8 @@ func (r reattachment) vacancy(s stripe, o orphan, older func(layout.Copy) bool) 
 				return c.OST == o.OST && !missing(c)
 			})
 			if !blocked && (!ok || uint32(m.ID) == o.placement.Mirror) {
-				mirror, ok = m.ID, true
+				mirror = m.ID
+				ok = true
 			}
 		}
 		if ok {
@@ -185,7 +186,9 @@ func (r reattachment) vacancy(s stripe, o orphan, older func(layout.Copy) bool) 
 // migratedLayout makes a layout without copies from the newest placements. The file keeps its DoM component: offsets
 // in objects count from the file's start, so a component can begin later than it did.
 func (r reattachment) migratedLayout() (l layout.Layout, ok bool) {
-	byAge := slices.SortedFunc(slices.Values(r.orphans), func(a, b orphan) int { return cmp.Compare(b.placement.Ctime, a.placement.Ctime) })
+	byAge := slices.SortedFunc(slices.Values(r.orphans), func(a, b orphan) int {
+		return cmp.Compare(b.placement.Ctime, a.placement.Ctime)
+	})
 	end := r.file.Layout.OnMDT()
 	var parts []*wirepb.Placement
 	var stripes, needed uint32

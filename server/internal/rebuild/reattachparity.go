@@ -11,7 +11,9 @@ import (
 
 // parityOf describes the data that the parity of a set was computed from.
 func parityOf(c *layout.Component, set layout.Set) *wirepb.Placement_Parity {
-	p := &wirepb.Placement_Parity{Data: uint32(c.Code.Data), Parity: uint32(c.Code.Parity), SealGen: c.Seal.Gen, MtimeNs: c.Seal.MtimeNs}
+	p := &wirepb.Placement_Parity{
+		Data: uint32(c.Code.Data), Parity: uint32(c.Code.Parity), SealGen: c.Seal.Gen, MtimeNs: c.Seal.MtimeNs,
+	}
 	for shard := range int(set.Data) {
 		p.Lengths = append(p.Lengths, c.LengthAt(set.Index(shard)))
 	}
@@ -67,12 +69,13 @@ func (r reattachment) replaceParity(c *layout.Component, parity []orphan) (taken
 	return taken
 }
 
-// recode makes a component coded, as it has become after the backup. It changes nothing unless the objects prove that the seal of the
-// parity has lasted, and give all of the component's bytes.
+// recode makes a component coded, as it has become after the backup. It changes nothing unless the objects prove that
+// the seal of the parity has lasted, and give all of the component's bytes.
 func (r reattachment) recode(c *layout.Component, parity []orphan) (taken []orphan) {
 	made := parity[0].placement.Parity
 	coded := *c
-	coded.Stripes, coded.Copies = slices.Clone(c.Stripes), nil
+	coded.Stripes = slices.Clone(c.Stripes)
+	coded.Copies = nil
 	coded.Seal = &layout.Seal{Gen: made.SealGen, Coded: true, MtimeNs: made.MtimeNs}
 	for o := range c.Objects {
 		if r.hasOutgrown(o, coded.Seal) {
@@ -102,12 +105,15 @@ func (r reattachment) hasOutgrown(o layout.Copy, seal *layout.Seal) bool {
 	if !known {
 		return !r.isGivenUp(o.OST)
 	}
-	return !state.missing && (state.fence > seal.Gen || state.mtime.Go().UnixNano() > seal.MtimeNs && state.size > 0)
+	writtenLater := state.mtime.Go().UnixNano() > seal.MtimeNs && state.size > 0
+	return !state.missing && (state.fence > seal.Gen || writtenLater)
 }
 
-// shardOf returns the copy of a stripe that the coding has kept. If that is gone, it returns any copy, and a shard that is lost. ok is
-// false if the stripe does not fit the parity, or nothing tells its length.
-func (r reattachment) shardOf(c *layout.Component, index layout.StripeIndex, parity []orphan) (kept layout.Copy, shard layout.Shard, ok bool) {
+// shardOf returns the copy of a stripe that the coding has kept. If that is gone, it returns any copy, and a shard that
+// is lost. ok is false if the stripe does not fit the parity, or nothing tells its length.
+func (r reattachment) shardOf(
+	c *layout.Component, index layout.StripeIndex, parity []orphan,
+) (kept layout.Copy, shard layout.Shard, ok bool) {
 	set := c.SetOf(index)
 	own := slices.IndexFunc(parity, func(o orphan) bool { return c.SetOf(o.index) == set })
 	if own >= 0 {
@@ -115,7 +121,9 @@ func (r reattachment) shardOf(c *layout.Component, index layout.StripeIndex, par
 		shard.Blocks = min((shard.Length+511)/512, parity[own].blocks)
 	}
 	copies := c.CopiesOf(index)
-	at := slices.IndexFunc(copies, func(o layout.Copy) bool { return r.present(o) && r.states[o.Stripe].fence == parity[0].fence })
+	at := slices.IndexFunc(copies, func(o layout.Copy) bool {
+		return r.present(o) && r.states[o.Stripe].fence == parity[0].fence
+	})
 	if at < 0 {
 		shard.Lost = true
 		lost := slices.IndexFunc(copies, func(o layout.Copy) bool { return !r.present(o) })
@@ -129,11 +137,12 @@ func (r reattachment) shardOf(c *layout.Component, index layout.StripeIndex, par
 	kept = copies[at]
 	kept.State = layout.InSync
 	state := r.states[kept.Stripe]
-	return kept, layout.Shard{Length: state.size, Blocks: state.blocks}, !state.unfinished && (own < 0 || state.size == shard.Length)
+	return kept, layout.Shard{Length: state.size, Blocks: state.blocks}, !state.unfinished &&
+		(own < 0 || state.size == shard.Length)
 }
 
-// provesSeal reports whether each set of a coded component can be read, and one of them shows that there was no thaw. A thaw under K+M
-// raises the fences of at least K shards of each set, so M+1 shards with the seal's fence show that.
+// provesSeal reports whether each set of a coded component can be read, and one of them shows that there was no thaw. A
+// thaw under K+M raises the fences of at least K shards of each set, so M+1 shards with the seal's fence show that.
 func provesSeal(c *layout.Component) bool {
 	proven := false
 	for set := range c.Sets {

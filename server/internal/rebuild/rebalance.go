@@ -28,7 +28,7 @@ const (
 // usage is the bytes of an OST's objects, and its size. Free space would say nothing about OSTs that share a disk.
 type usage struct{ used, capacity float64 }
 
-// balance is the usage of the OSTs that take part in a rebalance, as it will be after the moves that are ordered.
+// balance is the usage of the OSTs that take part in a rebalance, as it will be after the moves that are queued.
 type balance map[layout.OSTIndex]usage
 
 func (b balance) fill(ost layout.OSTIndex, more float64) float64 {
@@ -38,7 +38,8 @@ func (b balance) fill(ost layout.OSTIndex, more float64) float64 {
 func (b balance) mean(osts []layout.OSTIndex) float64 {
 	var sum usage
 	for _, ost := range osts {
-		sum.used, sum.capacity = sum.used+b[ost].used, sum.capacity+b[ost].capacity
+		sum.used = sum.used + b[ost].used
+		sum.capacity = sum.capacity + b[ost].capacity
 	}
 	return sum.used / sum.capacity
 }
@@ -71,7 +72,9 @@ func (b balance) sources() (osts []layout.OSTIndex) {
 }
 
 func (b balance) shift(from, to layout.OSTIndex, bytes float64) {
-	b[from], b[to] = usage{b[from].used - bytes, b[from].capacity}, usage{b[to].used + bytes, b[to].capacity}
+	source, target := b[from], b[to]
+	b[from] = usage{source.used - bytes, source.capacity}
+	b[to] = usage{target.used + bytes, target.capacity}
 }
 
 // excess is the bytes that have to move if nothing restricts them.
@@ -84,20 +87,21 @@ func (b balance) excess() (bytes float64) {
 }
 
 // measure returns the usage of the OSTs that are up and active.
-func (h *Healer) measure(ctx context.Context, disks map[layout.OSTIndex]uint64) balance {
+func (bl *balancer) measure(ctx context.Context, disks map[layout.OSTIndex]uint64) balance {
 	ctx, cancel := context.WithTimeout(ctx, destroyTime)
 	defer cancel()
-	_ = h.o.OSTs.CatchUp(ctx) // Without it the result is less even.
-	v, used := h.survey()
+	_ = bl.objects.CatchUp(ctx) // Without it the result is less even.
+	v, used := bl.survey()
 	b, shares := balance{}, map[uint64]uint64{}
 	for ost, bytes := range used {
 		var space wirepb.StatfsReply
-		if l := h.link(ost); v.osts[ost].ready && l.Status().Active && l.do(&rpc.Request{Op: wire.OpStatfs, Reply: &space}) == nil {
+		if l := bl.osts.link(ost); v.osts[ost].ready && l.Status().Active &&
+			l.do(&rpc.Request{Op: wire.OpStatfs, Reply: &space}) == nil {
 			b[ost] = usage{float64(bytes), float64(space.TotalBytes)}
 			shares[disks[ost]] = min(cmp.Or(shares[disks[ost]], space.TotalBytes), space.TotalBytes)
 		}
 	}
-	for ost, u := range b { // OSTs on one disk have equal shares of it, but take a while to hear of a new one.
+	for ost, u := range b { // OSTs on one disk have equal shares of it, but take a while to learn of a new one.
 		if disks[ost] != 0 {
 			b[ost] = usage{u.used, float64(shares[disks[ost]])}
 		}
@@ -105,46 +109,46 @@ func (h *Healer) measure(ctx context.Context, disks map[layout.OSTIndex]uint64) 
 	return b
 }
 
-// awaitLeftovers waits until the unfinished copies of interrupted moves, as before a restart, have left their layouts. Such a copy counts as
-// used space on its OST, and bars that OST for its file.
-func (h *Healer) awaitLeftovers(ctx context.Context) error {
-	return h.eachQueued(ctx, func(f fid.FID) {
-		file, err := h.o.Files.File(f)
+// awaitLeftovers waits until the unfinished copies of interrupted moves, as before a restart, have left their layouts.
+// Such a copy counts as used space on its OST, and bars that OST for its file.
+func (bl *balancer) awaitLeftovers(ctx context.Context) error {
+	return eachQueued(ctx, bl.files, func(f fid.FID) {
+		file, err := bl.files.File(f)
 		if err != nil || file.Layout.Degraded() { // A rebalance leaves such a file alone.
 			return
 		}
-		if (situation{view: h.view.Load(), file: file}).plan().needs[stepTidy] {
-			_ = h.move(ctx, f, &moveOrder{progress: new(progress), done: make(chan struct{})}) // Without an order, only ctx can fail it.
+		if (situation{view: bl.osts.view.Load(), file: file}).plan().needs[stepTidy] {
+			// Without departures, only ctx can fail it.
+			_ = bl.queue.move(ctx, f, &moveCommand{progress: new(progress), done: make(chan struct{})})
 		}
 	})
 }
 
-// Rebalance moves objects until the active OSTs are equally full, as far as pools and failure domains allow. disks has
-// wirepb.Target.Disk of each OST.
-// Precondition: no other Rebalance runs.
-func (h *Healer) Rebalance(ctx context.Context, disks map[layout.OSTIndex]uint64) (_ Moved, err error) {
-	if err := h.awaitRecovery(ctx); err != nil {
+// rebalance implements Healer.Rebalance.
+func (bl *balancer) rebalance(ctx context.Context, disks map[layout.OSTIndex]uint64) (_ Moved, err error) {
+	if err := bl.osts.awaitRecovery(ctx); err != nil {
 		return Moved{}, err
 	}
-	c := h.newCampaign("")
-	if _, err := h.awaitOSTs(ctx, func(layout.OSTIndex) bool { return true }); err != nil { // as after a failover
+	c := bl.newCampaign("")
+	if _, err := bl.osts.awaitOSTs(ctx, func(layout.OSTIndex) bool { return true }); err != nil { // as after a failover
 		return c.end(), err
 	}
-	if err := h.awaitLeftovers(ctx); err != nil {
+	if err := bl.awaitLeftovers(ctx); err != nil {
 		return c.end(), err
 	}
-	b := h.measure(ctx, disks)
+	b := bl.measure(ctx, disks)
 	c.progress.add(0, int64(b.excess()))
 	for range rebalanceRounds {
 		before := c.moved.Files
-		c.moved.Left, c.moved.Why = 0, nil
-		err = h.o.Files.ScanOSTs(ctx, b.sources(), func(file *heal.File) bool {
+		c.moved.Left = 0
+		c.moved.Why = nil
+		err = bl.files.ScanOSTs(ctx, b.sources(), func(file *heal.File) bool {
 			if !file.Layout.Degraded() {
 				c.balanceFile(ctx, b, file)
 			}
 			return true
 		})
-		_ = c.orders.Wait()
+		_ = c.commands.Wait()
 		if err != nil || c.moved.Files == before {
 			break
 		}
@@ -152,7 +156,7 @@ func (h *Healer) Rebalance(ctx context.Context, disks map[layout.OSTIndex]uint64
 	return c.end(), cmp.Or(err, ctx.Err())
 }
 
-// balanceFile orders the moves of a file's objects that improve b, which c.mu guards. At most one copy of a stripe moves.
+// balanceFile queues the moves of a file's objects that improve b, which c.mu guards. At most one copy of a stripe moves.
 func (c *campaign) balanceFile(ctx context.Context, b balance, file *heal.File) {
 	type slot struct {
 		component uint32
@@ -165,7 +169,10 @@ func (c *campaign) balanceFile(ctx context.Context, b balance, file *heal.File) 
 			taken[slot{s.component.ID, o.Mirror, o.OST}] = true
 		}
 	}
-	v, moves, sizes, total := c.h.view.Load(), order{}, map[layout.Stripe]uint64{}, uint64(0)
+	v := c.balancer.osts.view.Load()
+	moves := departures{}
+	sizes := map[layout.Stripe]uint64{}
+	total := uint64(0)
 	for s := range stripesAndShardsOf(&file.Layout) {
 		sources := v.sources(s)
 		c.mu.Lock()
@@ -173,9 +180,13 @@ func (c *campaign) balanceFile(ctx context.Context, b balance, file *heal.File) 
 		c.mu.Unlock()
 		for _, o := range sources {
 			m := s.mirrors[slices.IndexFunc(s.mirrors, func(m layout.Mirror) bool { return m.ID == o.Mirror })]
-			places := slices.DeleteFunc(v.places(s, m), func(ost layout.OSTIndex) bool { return taken[slot{s.component.ID, m.ID, ost}] })
+			places := slices.DeleteFunc(v.places(s, m), func(ost layout.OSTIndex) bool {
+				return taken[slot{s.component.ID, m.ID, ost}]
+			})
 			if to, bytes := c.place(b, file, o, places); bytes > 0 {
-				moves[o.Stripe], sizes[o.Stripe], total = []layout.OSTIndex{to}, bytes, total+bytes
+				moves[o.Stripe] = []layout.OSTIndex{to}
+				sizes[o.Stripe] = bytes
+				total = total + bytes
 				taken[slot{s.component.ID, m.ID, to}] = true
 				break
 			}
@@ -193,14 +204,17 @@ func (c *campaign) balanceFile(ctx context.Context, b balance, file *heal.File) 
 }
 
 // place finds a better OST for an object and enters the move into b. bytes is 0 if the object stays.
-func (c *campaign) place(b balance, file *heal.File, o layout.Copy, places []layout.OSTIndex) (to layout.OSTIndex, bytes uint64) {
+func (c *campaign) place(
+	b balance, file *heal.File, o layout.Copy, places []layout.OSTIndex,
+) (to layout.OSTIndex, bytes uint64) {
 	c.mu.Lock()
 	_, worthAsking := b.destination(o.OST, places, 1)
 	c.mu.Unlock()
 	if !worthAsking {
 		return 0, 0
 	}
-	state, err := c.h.newPass(passVerify, file, []layout.Copy{o}).members[0].heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT})
+	p := c.balancer.copier.newPass(passVerify, file, []layout.Copy{o})
+	state, err := p.members[0].heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT})
 	if err != nil {
 		return 0, 0
 	}

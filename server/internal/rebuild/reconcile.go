@@ -9,56 +9,10 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/heal"
 )
 
 // This file decides between copies that count as in sync, pass their checksums, and differ all the same.
-
-// objectState is what an OST has of an object.
-type objectState struct {
-	missing bool
-	size    uint64
-	blocks  uint64
-	// mtime is that of the last write or truncate, and only moves forward.
-	mtime attr.Time
-	fence uint32
-	// unfinished says that the mover has begun to fill the object, and has not ended.
-	unfinished bool
-}
-
-// stat asks for the state of a copy. Precondition: its OST is or was in a view.
-func (h *Healer) stat(file *heal.File, c layout.Copy) (objectState, error) {
-	m := h.newPass(passVerify, file, []layout.Copy{c}).members[0]
-	r, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT})
-	if _, missing := errors.AsType[missingError](err); missing {
-		return objectState{missing: true}, nil
-	} else if err != nil {
-		return objectState{}, err
-	}
-	mtime := attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}
-	return objectState{size: r.Size, blocks: r.Blocks, mtime: mtime, fence: r.Fence, unfinished: r.Unfinished}, nil
-}
-
-// statedCopy is a copy and the state of its object.
-type statedCopy struct {
-	layout.Copy
-	objectState
-}
-
-// statAll returns those of some copies that have their objects.
-func (h *Healer) statAll(file *heal.File, copies []layout.Copy) (present []statedCopy, err error) {
-	for _, c := range copies {
-		state, err := h.stat(file, c)
-		if err != nil {
-			return nil, err
-		}
-		if !state.missing {
-			present = append(present, statedCopy{c, state})
-		}
-	}
-	return present, nil
-}
 
 var errUndecided = errors.New("its mirrors differ, and nothing tells which is right: compare them with " +
 	"lfs mirror read, and name the wrong one in lfs mirror resync --only")
@@ -81,7 +35,8 @@ func outdatedAmong(copies []statedCopy, size uint64, sizeKnown bool, named []uin
 			continue
 		}
 		if i := slices.IndexFunc(outdated, unnamed); i >= 0 && len(named) > 0 {
-			return nil, fmt.Errorf("it is mirror %d that is out of date: run lfs mirror resync without --only", outdated[i].Mirror)
+			return nil, fmt.Errorf("it is mirror %d that is out of date: run lfs mirror resync without --only",
+				outdated[i].Mirror)
 		}
 		return outdated, nil
 	}
@@ -89,9 +44,9 @@ func outdatedAmong(copies []statedCopy, size uint64, sizeKnown bool, named []uin
 }
 
 // reconcile makes the outdated copies of a stripe stale, so that they are resynchronised. It then returns errChanged.
-func (h *Healer) reconcile(ctx context.Context, file *heal.File, s stripe, named []uint32) error {
-	sources := h.view.Load().sources(s)
-	copies, err := h.statAll(file, sources)
+func (mr *mirrorer) reconcile(ctx context.Context, file *heal.File, s stripe, named []uint32) error {
+	sources := mr.osts.view.Load().sources(s)
+	copies, err := mr.copier.statAll(file, sources)
 	if err != nil {
 		return err
 	}
@@ -104,7 +59,7 @@ func (h *Healer) reconcile(ctx context.Context, file *heal.File, s stripe, named
 	if err != nil {
 		return err
 	}
-	_, err = h.o.Files.Change(ctx, file.FID, func(now *heal.File) error {
+	_, err = mr.files.Change(ctx, file.FID, func(now *heal.File) error {
 		if !sameData(file, now) {
 			return errChanged
 		}
@@ -119,23 +74,25 @@ func (h *Healer) reconcile(ctx context.Context, file *heal.File, s stripe, named
 
 // sameData reports whether a file has kept its copies, and has had no new writer, between two looks.
 func sameData(was, now *heal.File) bool {
-	if now.Token.Writer != was.Token.Writer || (now.Writers && !was.Writers) || (now.Mtime != was.Mtime && !was.Writers) {
+	hasNewWriter := now.Token.Writer != was.Token.Writer || (now.Writers && !was.Writers)
+	wasModified := now.Mtime != was.Mtime && !was.Writers
+	if hasNewWriter || wasModified {
 		return false
 	}
 	return slices.Equal(slices.Collect(was.Layout.Objects), slices.Collect(now.Layout.Objects))
 }
 
-// reconcileSizes reconciles the first stripe of a settled file whose copies differ in size.
-func (w work) reconcileSizes(ctx context.Context) error {
+// reconcileSizes reconciles the first stripe of a file in sync whose copies differ in size.
+func (mr *mirrorer) reconcileSizes(ctx context.Context, w work) error {
 	for s := range stripesOf(&w.x.file.Layout) {
-		copies, err := w.statAll(w.x.file, w.x.sources(s))
+		copies, err := mr.copier.statAll(w.x.file, w.x.sources(s))
 		if err != nil {
 			return err
 		}
 		if !slices.ContainsFunc(copies, func(c statedCopy) bool { return c.size != copies[0].size }) {
 			continue
 		}
-		if err := w.reconcile(ctx, w.x.file, s, nil); !errors.Is(err, errUndecided) {
+		if err := mr.reconcile(ctx, w.x.file, s, nil); !errors.Is(err, errUndecided) {
 			return err
 		}
 	}

@@ -15,13 +15,15 @@ import (
 	"github.com/strakefs/strake/server/osp"
 )
 
-// This file finds the newest copies of a file whose layout is that of a backup. An object's mtime only moves forward, and utimes(2) does not set it.
+// This file finds the newest copies of a file whose layout is that of a backup. An object's mtime only moves forward,
+// and utimes(2) does not set it.
 
 // mayElect reports whether each stripe has a source, and every copy can be asked or has been given up.
 func (x situation) mayElect() bool {
 	awaited := func(c layout.Copy) bool {
 		o := x.osts[c.OST]
-		return !o.ready && !o.overdue && !(o.away && (o.deactivated || x.leaving(c)))
+		givenUp := o.away && (o.deactivated || x.leaving(c))
+		return !o.ready && !o.overdue && !givenUp
 	}
 	// A thaw under K+M raises the fences of at least K shards. So any M+1 shards tell whether there has been one.
 	for _, s := range setsOf(&x.file.Layout) {
@@ -31,8 +33,11 @@ func (x situation) mayElect() bool {
 		}
 	}
 	for s := range stripesOf(&x.file.Layout) {
-		moving := slices.ContainsFunc(s.copies, func(c layout.Copy) bool { return c.State == layout.Syncing && x.osts[c.OST].ready })
-		if len(s.copies) > 1 && ((len(x.sources(s)) == 0 && !moving) || slices.ContainsFunc(s.copies, awaited)) {
+		moving := slices.ContainsFunc(s.copies, func(c layout.Copy) bool {
+			return c.State == layout.Syncing && x.osts[c.OST].ready
+		})
+		lacksSource := len(x.sources(s)) == 0 && !moving
+		if len(s.copies) > 1 && (lacksSource || slices.ContainsFunc(s.copies, awaited)) {
 			return false
 		}
 	}
@@ -40,18 +45,18 @@ func (x situation) mayElect() bool {
 }
 
 // electNow is heal.Hooks.Elect. A file that a user waits for does not queue behind all others.
-func (h *Healer) electNow(ctx context.Context, f fid.FID) error {
-	file, err := h.o.Files.File(f)
+func (rs *restorer) electNow(ctx context.Context, f fid.FID) error {
+	file, err := rs.files.File(f)
 	if err != nil || !file.Restored {
 		return err
 	}
-	x := situation{view: h.refresh(), file: file}
+	x := situation{view: rs.osts.refresh(), file: file}
 	if x.mayElect() {
-		err := work{Healer: h, x: x}.elect(ctx)
+		err := rs.elect(ctx, work{files: rs.files, view: rs.osts.view.Load, x: x})
 		if err == nil || errors.Is(err, errChanged) { // The MDT looks at the file again.
 			return nil
 		}
-		x.view = h.refresh()
+		x.view = rs.osts.refresh()
 		if x.mayElect() {
 			return err
 		}
@@ -67,16 +72,16 @@ func (h *Healer) electNow(ctx context.Context, f fid.FID) error {
 }
 
 // elect makes the newest copy of each stripe its primary, and clears Restored.
-func (w work) elect(ctx context.Context) error {
+func (rs *restorer) elect(ctx context.Context, w work) error {
 	// Otherwise copies would be rebuilt that exist among the kept objects. The background scan logs the error.
-	unattached := w.Reattach(ctx)
+	unattached := rs.reattach(ctx)
 	seen := w.x.file
-	finished, err := w.finishedCopies()
+	finished, err := rs.finishedCopies(w)
 	if err != nil {
 		return err
 	}
 	fences := map[layout.Stripe]uint32{}
-	mtimes, unfit, err := w.askCopies(fences)
+	mtimes, unfit, err := rs.statCopies(w, fences)
 	if err != nil {
 		return err
 	}
@@ -87,7 +92,8 @@ func (w work) elect(ctx context.Context) error {
 		if !x.file.Restored {
 			return heal.ErrUnchanged
 		}
-		if !slices.Equal(slices.Collect(l.Objects), slices.Collect(seen.Layout.Objects)) || x.file.Token.Writer != seen.Token.Writer {
+		if !slices.Equal(slices.Collect(l.Objects), slices.Collect(seen.Layout.Objects)) ||
+			x.file.Token.Writer != seen.Token.Writer {
 			return errChanged
 		}
 		x.file.Spared = unfit.foreign
@@ -108,7 +114,8 @@ func (w work) elect(ctx context.Context) error {
 }
 
 // awaitParity refuses an election while a component with a code lacks an object, and parity from after the backup may yet
-// join it. Rebuilding the component's mirrors would void that parity. found has the objects that exist, and unattached is Reattach's error.
+// join it. Rebuilding the component's mirrors would void that parity. found has the objects that exist, and unattached
+// is Reattach's error.
 func (x situation) awaitParity(found map[layout.Stripe]time.Time, unattached error) error {
 	exists := func(o layout.Copy) bool {
 		_, ok := found[o.Stripe]
@@ -129,12 +136,18 @@ func (x situation) awaitParity(found map[layout.Stripe]time.Time, unattached err
 	return nil
 }
 
-// askCopies asks the OSTs that are ready about the file's copies, and returns the mtimes of the fit ones. It fills fences.
-func (w work) askCopies(fences map[layout.Stripe]uint32) (mtimes map[layout.Stripe]time.Time, unfit unfitCopies, err error) {
+// statCopies asks the OSTs that are ready about the file's copies, and returns the mtimes of the fit ones. It fills
+// fences.
+func (rs *restorer) statCopies(
+	w work, fences map[layout.Stripe]uint32,
+) (mtimes map[layout.Stripe]time.Time, unfit unfitCopies, err error) {
 	file := w.x.file
-	mtimes, unfit.unfinished = map[layout.Stripe]time.Time{}, map[layout.Stripe]time.Time{}
-	reachable := slices.DeleteFunc(slices.Collect(file.Layout.Objects), func(c layout.Copy) bool { return !w.x.osts[c.OST].ready })
-	for _, m := range w.newPass(passVerify, file, reachable).members {
+	mtimes = map[layout.Stripe]time.Time{}
+	unfit.unfinished = map[layout.Stripe]time.Time{}
+	reachable := slices.DeleteFunc(slices.Collect(file.Layout.Objects), func(c layout.Copy) bool {
+		return !w.x.osts[c.OST].ready
+	})
+	for _, m := range rs.copier.newPass(passVerify, file, reachable).members {
 		state, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT})
 		if _, missing := errors.AsType[missingError](err); missing {
 			continue
@@ -156,7 +169,8 @@ func (w work) askCopies(fences map[layout.Stripe]uint32) (mtimes map[layout.Stri
 	return mtimes, unfit, nil
 }
 
-// preferNewest makes a stripe's newest copy its primary, and older ones stale. mtimes lacks the objects that are missing or out of reach.
+// preferNewest makes a stripe's newest copy its primary, and older ones stale. mtimes lacks the objects that are
+// missing or out of reach.
 func (x situation) preferNewest(s stripe, mtimes map[layout.Stripe]time.Time, written bool) {
 	best, promoted := s.primary(), false
 	for _, c := range s.filter(inSync) {
@@ -164,22 +178,25 @@ func (x situation) preferNewest(s stripe, mtimes map[layout.Stripe]time.Time, wr
 			best = c.Stripe
 		}
 	}
-	// A copy out of sync must be strictly newer, since a resync sets the mtime first, and older versions do not mark one as unfinished.
-	// Such a copy would also lack what present writers have written.
+	// A copy out of sync must be strictly newer, since a resync sets the mtime first, and older versions do not mark
+	// one as unfinished. Such a copy would also lack what present writers have written.
 	newest, known := mtimes[best]
 	if !known {
 		newest = time.Unix(x.file.Mtime.Sec, int64(x.file.Mtime.Nsec))
 	}
 	for _, c := range s.copies {
 		if !written && mtimes[c.Stripe].After(newest) {
-			best, newest, promoted = c.Stripe, mtimes[c.Stripe], true
+			best = c.Stripe
+			newest = mtimes[c.Stripe]
+			promoted = true
 		}
 	}
 	for i := range s.copies {
 		c := &s.copies[i]
 		switch mtime, known := mtimes[c.Stripe]; {
 		case promoted && c.Stripe == best:
-			c.State, c.Since = layout.InSync, x.file.Layout.Gen
+			c.State = layout.InSync
+			c.Since = x.file.Layout.Gen
 		case promoted, known && mtime.Before(newest):
 			c.State = layout.Stale
 		}
@@ -188,13 +205,13 @@ func (x situation) preferNewest(s stripe, mtimes map[layout.Stripe]time.Time, wr
 }
 
 // finishedCopies returns the copies that the backup calls Syncing, and that the mover has completed since.
-func (w work) finishedCopies() (finished []layout.Stripe, err error) {
+func (rs *restorer) finishedCopies(w work) (finished []layout.Stripe, err error) {
 	for c := range w.x.file.Layout.Objects {
 		if c.State != layout.Syncing || !w.x.osts[c.OST].ready {
 			continue
 		}
 		one := osp.Kept{OST: c.OST, First: c.Object.ID, Last: c.Object.ID}
-		err := w.o.OSTs.ListObjects(one, false, w.link(c.OST).do, func(listed *wirepb.ListedObject) {
+		err := rs.objects.ListObjects(one, false, rs.osts.link(c.OST).do, func(listed *wirepb.ListedObject) {
 			if listed.Placement.GetComplete() {
 				finished = append(finished, c.Stripe)
 			}
@@ -215,6 +232,7 @@ func (x situation) completeMove(s stripe, finished []layout.Stripe, mtimes map[l
 	for i := range s.copies {
 		s.copies[i].State = layout.Stale
 	}
-	s.copies[at].State, s.copies[at].Since = layout.InSync, x.file.Layout.Gen
+	s.copies[at].State = layout.InSync
+	s.copies[at].Since = x.file.Layout.Gen
 	s.component.Stripes[s.index] = s.copies[at].Stripe
 }

@@ -18,26 +18,40 @@ import (
 // replyTime is how long RESYNC and VERIFY work or wait before they reply with a cursor.
 const replyTime = time.Second
 
+// mirrorHandler serves the request MIRROR, for mirrored and coded components alike. It has no state.
+type mirrorHandler struct {
+	ctx     context.Context // ends all requests
+	name    string          // the MDT's
+	files   *heal.Files
+	osts    *ostTable
+	queue   *jobQueue
+	copier  *copier
+	mirrors *mirrorer
+	coder   *coder
+}
+
 // serveMirror is heal.Hooks.Mirror.
-func (h *Healer) serveMirror(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (reply *wirepb.MirrorReply, err error) {
+func (mh *mirrorHandler) serveMirror(
+	ctx context.Context, f fid.FID, request *wirepb.MirrorRequest,
+) (reply *wirepb.MirrorReply, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(h.ctx, cancel)()
-	if err = h.awaitRecovery(ctx); err == nil {
-		h.refresh()
+	defer context.AfterFunc(mh.ctx, cancel)()
+	if err = mh.osts.awaitRecovery(ctx); err == nil {
+		mh.osts.refresh()
 		switch request.Verb {
 		case wirepb.MirrorRequest_VERIFY, wirepb.MirrorRequest_REPAIR:
-			reply, err = h.verify(ctx, f, request)
+			reply, err = mh.verify(ctx, f, request)
 		case wirepb.MirrorRequest_READ:
-			reply, err = h.readMirror(ctx, f, request)
+			reply, err = mh.readMirror(ctx, f, request)
 		case wirepb.MirrorRequest_THAW, wirepb.MirrorRequest_CUT:
-			reply, err = h.coder.serveThaw(ctx, f, request)
+			reply, err = mh.coder.serveThaw(ctx, f, request)
 		default:
-			reply, err = h.resync(ctx, f, len(request.Cursor) == 0)
+			reply, err = mh.resync(ctx, f, len(request.Cursor) == 0)
 		}
 	}
 	switch {
-	case h.ctx.Err() != nil:
+	case mh.ctx.Err() != nil:
 		return nil, status.Stopping
 	case errors.Is(err, heal.ErrGone):
 		return nil, status.NotExist
@@ -46,41 +60,46 @@ func (h *Healer) serveMirror(ctx context.Context, f fid.FID, request *wirepb.Mir
 }
 
 // resync puts a file ahead of others, and waits a while for its copies to be in sync.
-func (h *Healer) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.MirrorReply, error) {
+func (mh *mirrorHandler) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.MirrorReply, error) {
 	var j *job
-	h.consider(f, func(found *job) {
+	mh.queue.consider(f, func(found *job) {
 		j = found
 		if first {
-			j.damaged, j.retry, j.relapse = true, [stepCount]backoff{}, backoff{}
+			j.damaged = true
+			j.retry = [stepCount]backoff{}
+			j.relapse = backoff{}
 			j.heldBack = nil
 		}
-		j.requested, j.codeUntil = true, time.Now().Add(5*replyTime)
+		j.requested = true
+		j.codeUntil = time.Now().Add(5 * replyTime)
 	})
 	for timeout := time.After(replyTime); ; {
-		h.mu.Lock()
-		x, reviewed := h.situationLocked(j), h.reviewed
-		reply, retry, failure := &wirepb.MirrorReply{BytesDone: j.bytesDone, BytesLeft: j.bytesLeft}, j.retry, j.err
-		pending := j.cancel != nil // The change of a step that runs may not be on disk yet.
-		h.mu.Unlock()
+		seen, x, reviewed := mh.queue.inspect(j)
+		reply := &wirepb.MirrorReply{BytesDone: seen.bytesDone, BytesLeft: seen.bytesLeft}
+		failure := seen.err
+		pending := seen.cancel != nil // The change of a step that runs may not be on disk yet.
 		var err error
-		if x.file, err = h.o.Files.File(f); err != nil {
+		if x.file, err = mh.files.File(f); err != nil {
 			return nil, err
 		}
 		p, stuck := x.plan(), false
 		for s := range stepSettle {
-			pending = pending || p.needs[s] && retry[s].count < giveUpAfter
+			willRun := p.needs[s] && seen.retry[s].count < giveUpAfter
+			pending = pending || willRun
 			stuck = stuck || p.needs[s]
 		}
 		if !pending && !stuck {
-			failure = cmp.Or(h.whyDegraded(x), x.whyUncoded())
+			failure = cmp.Or(mh.whyDegraded(x), x.whyUncoded())
 		}
 		var closed <-chan time.Time
-		// A close is reported in the background, and nothing announces it here. The first request gives the kernel time to pass it to the client.
-		if errors.Is(failure, errWritten) && (first || h.o.Files.WritersAreLeaving(ctx, f)) {
-			pending, closed = true, time.After(busyTick/10)
+		// A close is reported in the background, and nothing announces it here. The first request gives the kernel time
+		// to pass it to the client.
+		if errors.Is(failure, errWritten) && (first || mh.files.WritersAreLeaving(ctx, f)) {
+			pending = true
+			closed = time.After(busyTick / 10)
 		}
 		if !pending && (failure == nil || !x.expectsOST()) {
-			h.consider(f, func(j *job) { j.codeUntil = time.Time{} }) // What is written next waits for ec_delay.
+			mh.queue.consider(f, func(j *job) { j.codeUntil = time.Time{} }) // What is written next waits for ec_delay.
 			if failure != nil {
 				reply.Problem = []byte(failure.Error())
 			}
@@ -89,7 +108,7 @@ func (h *Healer) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.Mir
 		select {
 		case <-reviewed:
 		case <-closed:
-			h.consider(f, nil)
+			mh.queue.consider(f, nil)
 		case <-timeout:
 			reply.Cursor = []byte{1}
 			return reply, nil
@@ -100,18 +119,19 @@ func (h *Healer) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.Mir
 }
 
 // whyDegraded says why a file without transfers lacks a copy in sync; nil if it lacks none.
-func (h *Healer) whyDegraded(x situation) error {
+func (mh *mirrorHandler) whyDegraded(x situation) error {
 	for s := range stripesOf(&x.file.Layout) {
 		good := s.filter(inSync)
 		if len(good) > 0 && !slices.ContainsFunc(good, func(c layout.Copy) bool { return !x.osts[c.OST].away }) {
-			return fmt.Errorf("every copy in sync is on an OST that is down: start %s", h.link(good[0].OST).Name())
+			return fmt.Errorf("every copy in sync is on an OST that is down: start %s", mh.osts.link(good[0].OST).Name())
 		}
 		if len(good) >= len(s.mirrors) {
 			continue
 		}
 		for _, c := range s.copies {
 			if o := x.osts[c.OST]; o.away && !o.overdue {
-				return fmt.Errorf("%s is down: start it, or run lctl drain %[1]s to make its copies elsewhere now", h.link(c.OST).Name())
+				return fmt.Errorf("%s is down: start it, or run lctl drain %[1]s to make its copies elsewhere now",
+					mh.osts.link(c.OST).Name())
 			}
 		}
 		return x.obstacle(s)
@@ -119,7 +139,8 @@ func (h *Healer) whyDegraded(x situation) error {
 	for s := range shardsOf(&x.file.Layout) {
 		o, present := s.component.ShardAt(s.index)
 		if ost := x.osts[o.OST]; present && ost.away && !ost.overdue {
-			return fmt.Errorf("%s is down: start it, or run lctl drain %[1]s to make its objects elsewhere now", h.link(o.OST).Name())
+			return fmt.Errorf("%s is down: start it, or run lctl drain %[1]s to make its objects elsewhere now",
+				mh.osts.link(o.OST).Name())
 		} else if !present || ost.away {
 			return x.obstacle(s)
 		}

@@ -10,9 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/heal"
 )
@@ -27,24 +25,27 @@ type salvageCursor struct{ Offset, Size uint64 }
 
 // salvage is one READ.
 type salvage struct {
-	h      *Healer
+	files  *heal.Files
+	copier *copier
 	view   *view
 	file   *heal.File
 	mirror uint16
 	reply  wirepb.MirrorReply
 }
 
-func (h *Healer) readMirror(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (*wirepb.MirrorReply, error) {
+func (mh *mirrorHandler) readMirror(
+	ctx context.Context, f fid.FID, request *wirepb.MirrorRequest,
+) (*wirepb.MirrorReply, error) {
 	var at salvageCursor
 	_, err := binary.Decode(request.Cursor, binary.BigEndian, &at)
 	if (err != nil && len(request.Cursor) > 0) || at.Offset > at.Size || at.Size > attr.SizeMax || len(request.Mirrors) != 1 {
-		return nil, status.Errorf(status.Invalid, "%s: READ needs one mirror, and the cursor of its last reply", h.o.Name)
+		return nil, status.Errorf(status.Invalid, "%s: READ needs one mirror, and the cursor of its last reply", mh.name)
 	}
-	s := &salvage{h: h, mirror: uint16(request.Mirrors[0])}
-	if s.file, err = h.o.Files.File(f); err != nil {
+	s := &salvage{files: mh.files, copier: mh.copier, mirror: uint16(request.Mirrors[0])}
+	if s.file, err = mh.files.File(f); err != nil {
 		return nil, err
 	}
-	if s.view, err = h.awaitOSTs(ctx, s.file.Layout.Needs); err != nil {
+	if s.view, err = mh.osts.awaitOSTs(ctx, s.file.Layout.Needs); err != nil {
 		return nil, err
 	}
 	if len(request.Cursor) == 0 {
@@ -55,11 +56,13 @@ func (h *Healer) readMirror(ctx context.Context, f fid.FID, request *wirepb.Mirr
 	if err == nil && at.Offset < at.Size {
 		s.reply.Cursor, err = binary.Append(nil, binary.BigEndian, at)
 	}
-	s.reply.BytesDone, s.reply.BytesLeft = at.Offset, at.Size-at.Offset
+	s.reply.BytesDone = at.Offset
+	s.reply.BytesLeft = at.Size - at.Offset
 	return &s.reply, err
 }
 
-// copyOf returns the mirror's copy of a stripe, and whether it can be read. A component without mirrors, or a coded one, belongs to all.
+// copyOf returns the mirror's copy of a stripe, and whether it can be read. A component without mirrors, or a coded
+// one, belongs to all.
 func (s *salvage) copyOf(c *layout.Component, index layout.StripeIndex) (best layout.Copy, readable bool) {
 	if c.Coded() {
 		best, readable = c.ShardAt(index)
@@ -70,7 +73,8 @@ func (s *salvage) copyOf(c *layout.Component, index layout.StripeIndex) (best la
 			continue
 		}
 		if ready := s.view.osts[o.OST].ready; !readable || (ready && o.State < best.State) {
-			best, readable = o, ready
+			best = o
+			readable = ready
 		}
 	}
 	return best, readable
@@ -78,7 +82,7 @@ func (s *salvage) copyOf(c *layout.Component, index layout.StripeIndex) (best la
 
 // size is where the mirror ends. If a stripe cannot tell, that is not before the file's last known end.
 func (s *salvage) size() (uint64, error) {
-	_, size, err := s.h.o.Files.ReadDoM(s.file.FID, nil, 0)
+	_, size, err := s.files.ReadDoM(s.file.FID, nil, 0)
 	if err != nil {
 		return 0, err
 	}
@@ -90,7 +94,7 @@ func (s *salvage) size() (uint64, error) {
 	for st := range stripesOf(&s.file.Layout) {
 		state := objectState{missing: true}
 		if c, ok := s.copyOf(st.component, st.index); ok {
-			if state, err = s.h.stat(s.file, c); err != nil {
+			if state, err = s.copier.stat(s.file, c); err != nil {
 				return 0, err
 			}
 		}
@@ -116,7 +120,7 @@ func (s *salvage) read(ctx context.Context, rest extent.Extent) (end uint64, err
 	rest = rest.Intersect(component.Extent)
 	if component.Pattern == layout.OnMDT {
 		s.reply.Data = make([]byte, min(rest.Len(), salvageBytes))
-		_, _, err := s.h.o.Files.ReadDoM(s.file.FID, s.reply.Data, rest.Start)
+		_, _, err := s.files.ReadDoM(s.file.FID, s.reply.Data, rest.Start)
 		return rest.Start + uint64(len(s.reply.Data)), err
 	}
 	length := rest.Len() // A component without objects is a hole.
@@ -139,7 +143,7 @@ func (s *salvage) readChunk(ctx context.Context, chunk layout.Chunk) (uint64, er
 	if !readable {
 		return unreadable(chunk.Len)
 	}
-	p := s.h.newPass(passVerify, s.file, []layout.Copy{c})
+	p := s.copier.newPass(passVerify, s.file, []layout.Copy{c})
 	data, err := p.members[0].read(chunk.ObjectOffset, min(chunk.Len, salvageBytes))
 	if errors.Is(err, status.IO) {
 		data, err = p.members[0].read(chunk.ObjectOffset, min(chunk.Len, blockBytes))
@@ -163,11 +167,4 @@ func (s *salvage) readChunk(ctx context.Context, chunk layout.Chunk) (uint64, er
 		return nil
 	})
 	return n, err
-}
-
-// read returns length bytes of the member's object, with zeros behind its end. The OST takes the lock.
-func (m *member) read(offset, length uint64) ([]byte, error) {
-	data := make([]byte, length)
-	body := &wirepb.ReadRequest{Object: m.object, Offset: offset, Length: uint32(length)}
-	return data, m.link.do(&rpc.Request{Op: wire.OpRead, Into: data, Body: body})
 }

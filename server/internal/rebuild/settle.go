@@ -8,33 +8,25 @@ import (
 	"github.com/strakefs/strake/server/internal/heal"
 )
 
-// settleEvery is the pause between two rounds of settling, each of which makes the OSTs commit.
+// settleEvery is the pause between two rounds of markInSync, each of which makes the OSTs commit.
 const settleEvery = time.Second
 
-// settle settles the files of its lane, with one request to each of their OSTs.
-func (h *Healer) settle() {
-	var jobs []*job
-	h.mu.Lock()
-	for j := h.takeLocked(laneSettle); j != nil; j = h.takeLocked(laneSettle) {
-		jobs = append(jobs, j)
-	}
+// markInSync is the step settle. It takes all files of its lane, with one request to each of their OSTs.
+func (mr *mirrorer) markInSync() {
 	var files []*heal.File
-	for _, j := range jobs { // A slow commit must not hold up their other steps. Settle notices what happens meanwhile.
-		j.busy, h.waiting[j] = false, time.Now().Add(settleEvery)
-	}
-	h.mu.Unlock()
 	commits := map[layout.OSTIndex]error{}
-	for _, j := range jobs {
-		if file, err := h.o.Files.File(j.fid); err == nil && !file.Writers && h.maySettle(file) {
+	for _, f := range mr.queue.takeSettleLane() {
+		if file, err := mr.files.File(f); err == nil && !file.Writers && mr.mayMarkInSync(file) {
 			files = append(files, file)
 			for c := range writableObjects(&file.Layout) {
-				if inSync(c) || c.State == layout.Syncing && h.view.Load().osts[c.OST].ready { // It may be in sync by the end.
+				isBeingFilled := c.State == layout.Syncing && mr.osts.view.Load().osts[c.OST].ready
+				if inSync(c) || isBeingFilled { // It may be in sync by the end.
 					commits[c.OST] = nil
 				}
 			}
 		}
 	}
-	h.commitAll(commits)
+	mr.osts.commitAll(commits)
 	for _, file := range files {
 		var err error
 		for c := range writableObjects(&file.Layout) {
@@ -42,16 +34,23 @@ func (h *Healer) settle() {
 				err = cmp.Or(err, commits[c.OST])
 			}
 		}
-		// The replies have told of restarts and evictions. A file that stays unsettled is still waiting, and comes again.
-		if err == nil && h.maySettle(file) && h.settling.TryRLock() {
-			if settled, _ := h.o.Files.Settle(h.ctx, file); settled {
-				h.counters.settled.Inc()
+		// The replies have reported restarts and evictions. A file that stays write-pending is still waiting, and comes
+		// again.
+		if err == nil && mr.mayMarkInSync(file) && mr.marking.TryRLock() {
+			if settled, _ := mr.files.Settle(mr.ctx, file); settled {
+				mr.counters.settled.Inc()
 			}
-			h.settling.RUnlock()
+			mr.marking.RUnlock()
 		}
 	}
 }
 
-func (h *Healer) maySettle(file *heal.File) bool {
-	return situation{view: h.view.Load(), file: file}.plan().needs[stepSettle]
+func (mr *mirrorer) mayMarkInSync(file *heal.File) bool {
+	return situation{view: mr.osts.view.Load(), file: file}.plan().needs[stepSettle]
+}
+
+// pauseSettling implements Healer.PauseSettling.
+func (mr *mirrorer) pauseSettling() (resume func()) {
+	mr.marking.Lock()
+	return mr.marking.Unlock
 }

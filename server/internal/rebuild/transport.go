@@ -2,27 +2,26 @@ package rebuild
 
 import (
 	"errors"
-	"maps"
 	"time"
 
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/heal"
 )
 
-// unreachedTime is how long the MDS relays between two OSTs after one has failed to reach the other. Each further try keeps a range held
-// for seconds.
+// unreachedTime is how long the MDS relays between two OSTs after one has failed to reach the other. Each further try
+// keeps a range held for seconds.
 const unreachedTime = time.Minute
 
-// errNotFetched says that an OST could not read from another one. The relay that follows finds out whether the source itself is at fault.
+// errNotFetched says that an OST could not read from another one. The relay that follows finds out whether the source
+// itself is at fault.
 var errNotFetched = errors.New("the blocks have to be relayed")
 
 // canFetch reports whether each member that the pass writes can fetch from each other one, as far as is known.
 func (p *pass) canFetch() bool {
-	if p.h.direct.Load() == 0 {
+	if p.copier.direct.Load() == 0 {
 		return false
 	}
 	for _, to := range p.members {
@@ -44,8 +43,9 @@ func (p *pass) fetch(from, to hold, ext extent.Extent, file *heal.File) (int, er
 		return 0, errNotFetched
 	}
 	reply, err := to.heal(&wirepb.HealRequest{
-		Verb: wirepb.HealRequest_FETCH, Hold: to.number, Start: ext.Start, End: ext.End, Uid: file.UID, Gid: file.GID, Project: file.ProjID,
-		Source: from.asSource(),
+		Verb: wirepb.HealRequest_FETCH, Hold: to.number, Start: ext.Start, End: ext.End, Uid: file.UID, Gid: file.GID,
+		Project: file.ProjID,
+		Source:  from.asSource(),
 	})
 	if err != nil {
 		return 0, err
@@ -72,7 +72,7 @@ func (h hold) asSource() *wirepb.FetchSource {
 // noteUnreachable has the MDS relay between two OSTs for a while, if the reply says that one has not reached the other.
 func (p *pass) noteUnreachable(from, to hold, reply *wirepb.HealReply) {
 	if reply.Unreachable && to.link.avoid(from.OST) {
-		p.h.o.Log.Warn("an OST cannot reach another, or gets its bytes too slowly, so the MDS relays their copies",
+		p.copier.log.Warn("an OST cannot reach another, or gets its bytes too slowly, so the MDS relays their copies",
 			"target", to.link.Name(), "source", from.link.Name(),
 			"err", string(reply.FetchError))
 	}
@@ -80,41 +80,20 @@ func (p *pass) noteUnreachable(from, to hold, reply *wirepb.HealReply) {
 
 // relay reads ext from one OST and writes it to another, and returns how many bytes those were.
 func (p *pass) relay(from, to hold, ext extent.Extent, file *heal.File) (int, error) {
-	buffer := p.h.buffers.Get().(*[rangeBytes]byte)
-	defer p.h.buffers.Put(buffer)
+	buffer := p.copier.buffers.Get().(*[rangeBytes]byte)
+	defer p.copier.buffers.Put(buffer)
 	read := rpc.Request{Op: wire.OpRead, Into: buffer[:ext.Len()],
 		Body: &wirepb.ReadRequest{Object: from.object, Lock: from.number, Offset: ext.Start, Length: uint32(ext.Len())}}
 	if err := from.link.do(&read); err != nil {
 		return 0, err
 	}
 	write := rpc.Request{Op: wire.OpWrite, Bulk: [][]byte{buffer[:read.N]},
-		Body: &wirepb.WriteRequest{Object: to.object, Lock: to.number, Offset: ext.Start, Uid: file.UID, Gid: file.GID, Project: file.ProjID}}
+		Body: &wirepb.WriteRequest{
+			Object: to.object, Lock: to.number, Offset: ext.Start, Uid: file.UID, Gid: file.GID, Project: file.ProjID,
+		}}
 	if err := to.link.do(&write); err != nil {
 		return 0, err
 	}
-	p.h.counters.relayed.Add(int64(read.N))
+	p.copier.counters.relayed.Add(int64(read.N))
 	return read.N, nil
-}
-
-// avoid notes that the OST has failed to reach a source, and reports whether that is news.
-func (l *link) avoid(source layout.OSTIndex) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	now := time.Now()
-	if now.Before(l.unreached[source]) {
-		return false
-	}
-	if l.unreached == nil {
-		l.unreached = map[layout.OSTIndex]time.Time{}
-	}
-	maps.DeleteFunc(l.unreached, func(_ layout.OSTIndex, until time.Time) bool { return until.Before(now) })
-	l.unreached[source] = now.Add(unreachedTime)
-	return true
-}
-
-// avoids reports whether the OST has failed to reach a source within unreachedTime.
-func (l *link) avoids(source layout.OSTIndex) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return time.Now().Before(l.unreached[source])
 }

@@ -12,7 +12,8 @@ import (
 type unfitCopies struct {
 	// foreign objects have gone to another file since, as by lfs mirror split.
 	foreign []layout.Stripe
-	// unfinished has the objects whose resync the loss of the MDT has interrupted, with the mtime that they got from its source.
+	// unfinished has the objects whose resync the loss of the MDT has interrupted, with the mtime that they got from
+	// its source.
 	unfinished map[layout.Stripe]time.Time
 }
 
@@ -21,8 +22,9 @@ func (u unfitCopies) has(object layout.Stripe) bool {
 	return unfinished || slices.Contains(u.foreign, object)
 }
 
-// exclude makes a stripe's unfinished copies stale, and drops its foreign ones. mtimes has the other copies that could be asked,
-// and gen is the layout's. If all copies are foreign, the file has swapped its layout, and strake check reports that.
+// exclude makes a stripe's unfinished copies stale, and drops its foreign ones. mtimes has the other copies that could
+// be asked, and gen is the layout's. If all copies are foreign, the file has swapped its layout, and strake check
+// reports that.
 func (u unfitCopies) exclude(s stripe, mtimes map[layout.Stripe]time.Time, gen uint32) error {
 	fit := s.filter(func(c layout.Copy) bool { return !u.has(c.Stripe) })
 	if len(fit) == 0 || len(fit) == len(s.copies) {
@@ -37,7 +39,8 @@ func (u unfitCopies) exclude(s stripe, mtimes map[layout.Stripe]time.Time, gen u
 		case u.has(c.Stripe) && inSync(*c):
 			c.State = layout.Stale
 		case c.Stripe == source && !inSync(*c):
-			c.State, c.Since = layout.InSync, gen
+			c.State = layout.InSync
+			c.Since = gen
 		}
 	}
 	if u.has(s.primary()) {
@@ -49,8 +52,8 @@ func (u unfitCopies) exclude(s stripe, mtimes map[layout.Stripe]time.Time, gen u
 	return nil
 }
 
-// source returns a fit copy to go on with. A split and a resync both need a copy in sync, so if the backup has no such copy,
-// the newest stale one has been resynced since.
+// source returns a fit copy to go on with. A split and a resync both need a copy in sync, so if the backup has no such
+// copy, the newest stale one has been resynced since.
 func (u unfitCopies) source(s stripe, fit []layout.Copy, mtimes map[layout.Stripe]time.Time) (_ layout.Stripe, ok bool) {
 	if i := slices.IndexFunc(fit, inSync); i >= 0 {
 		return fit[i].Stripe, true

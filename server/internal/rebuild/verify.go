@@ -28,25 +28,28 @@ type position struct {
 }
 
 // verify reads and compares a file's copies for replyTime, from a cursor on. It serves VERIFY and REPAIR.
-func (h *Healer) verify(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (*wirepb.MirrorReply, error) {
-	cursor, repairs := request.Cursor, request.Verb == wirepb.MirrorRequest_REPAIR
+func (mh *mirrorHandler) verify(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (*wirepb.MirrorReply, error) {
+	cursor := request.Cursor
+	repairs := request.Verb == wirepb.MirrorRequest_REPAIR
 	var at position
 	if n, err := binary.Decode(cursor, binary.BigEndian, &at); len(cursor) > 0 &&
 		(err != nil || n != len(cursor) || at.Offset%rangeBytes != 0 || at.Offset > layout.MaxObjectSize) {
-		return nil, status.Errorf(status.Invalid, "%s: the cursor is not from a reply to VERIFY", h.o.Name)
+		return nil, status.Errorf(status.Invalid, "%s: the cursor is not from a reply to VERIFY", mh.name)
 	}
 	reply := &wirepb.MirrorReply{}
 	for deadline := time.Now().Add(replyTime); ctx.Err() == nil; {
-		file, err := h.o.Files.File(f)
+		file, err := mh.files.File(f)
 		if err != nil {
 			return nil, err
 		}
-		stripes := slices.DeleteFunc(slices.Collect(stripesOf(&file.Layout)), func(s stripe) bool { return len(s.component.Copies) == 0 })
+		stripes := slices.DeleteFunc(slices.Collect(stripesOf(&file.Layout)), func(s stripe) bool {
+			return len(s.component.Copies) == 0
+		})
 		stripes = append(stripes, setsOf(&file.Layout)...)
 		reply.BytesDone, reply.BytesLeft = at.progress(file, stripes)
 		if int(at.Stripe) >= len(stripes) {
 			if repairs {
-				h.coder.forgetMismatch(f)
+				mh.coder.forgetMismatch(f)
 			}
 			return reply, nil
 		}
@@ -56,10 +59,13 @@ func (h *Healer) verify(ctx context.Context, f fid.FID, request *wirepb.MirrorRe
 		}
 		var next uint64
 		if s := stripes[at.Stripe]; s.component.Coded() {
-			k := setCheck{h: h, file: file, c: s.component, set: s.component.SetOf(s.index), byUser: true, rewrites: repairs}
+			k := setCheck{
+				coder: mh.coder, file: file, c: s.component, set: s.component.SetOf(s.index), byUser: true,
+				rewrites: repairs,
+			}
 			reply.Differences, next, err = k.verifyRange(ctx, at.Offset)
 		} else {
-			reply.Differences, next, err = h.verifyMirrors(ctx, file, s, at.Offset, request)
+			reply.Differences, next, err = mh.mirrors.verifyMirrors(ctx, file, s, at.Offset, request)
 		}
 		switch {
 		case errors.Is(err, errChanged), errors.Is(err, errUpset):
@@ -73,23 +79,23 @@ func (h *Healer) verify(ctx context.Context, f fid.FID, request *wirepb.MirrorRe
 			at.Offset = next
 		}
 		if slices.ContainsFunc(reply.Differences, (*wirepb.MirrorDifference).GetDamaged) {
-			h.consider(f, func(j *job) { j.damaged = true })
+			mh.queue.noteDamage(f)
 		}
 	}
 	return nil, ctx.Err()
 }
 
 // verifyMirrors is verifyRange, after which a REPAIR makes the outdated copies stale.
-func (h *Healer) verifyMirrors(
+func (mr *mirrorer) verifyMirrors(
 	ctx context.Context, file *heal.File, s stripe, start uint64, request *wirepb.MirrorRequest,
 ) (found []*wirepb.MirrorDifference, next uint64, err error) {
 	repairs := request.Verb == wirepb.MirrorRequest_REPAIR
-	if v := h.view.Load(); repairs && len(v.sources(s)) > 0 { // A copy that is away is no reason to leave the others.
+	if v := mr.osts.view.Load(); repairs && len(v.sources(s)) > 0 { // A copy that is away is no reason to leave the others.
 		s.copies = s.filter(func(c layout.Copy) bool { return !v.osts[c.OST].away })
 	}
-	found, next, err = h.verifyRange(ctx, file, s, start)
+	found, next, err = mr.verifyRange(ctx, file, s, start)
 	if repairs && slices.ContainsFunc(found, func(d *wirepb.MirrorDifference) bool { return !d.Damaged }) {
-		err = h.reconcile(ctx, file, s, request.Mirrors)
+		err = mr.reconcile(ctx, file, s, request.Mirrors)
 	}
 	return found, next, err
 }
@@ -100,7 +106,8 @@ func (at position) progress(file *heal.File, stripes []stripe) (done, left uint6
 		case -1:
 			done += bytes
 		case 0:
-			done, left = done+min(at.Offset, bytes), left+bytes-min(at.Offset, bytes)
+			done = done + min(at.Offset, bytes)
+			left = left + bytes - min(at.Offset, bytes)
 		default:
 			left += bytes
 		}
@@ -108,9 +115,12 @@ func (at position) progress(file *heal.File, stripes []stripe) (done, left uint6
 	return done, left
 }
 
-// verifyRange returns the differences in one range of a stripe, and where the next range begins. errChanged and errUpset ask for another try.
-func (h *Healer) verifyRange(ctx context.Context, file *heal.File, s stripe, start uint64) (found []*wirepb.MirrorDifference, next uint64, err error) {
-	v := h.view.Load()
+// verifyRange returns the differences in one range of a stripe, and where the next range begins. errChanged and
+// errUpset ask for another try.
+func (mr *mirrorer) verifyRange(
+	ctx context.Context, file *heal.File, s stripe, start uint64,
+) (found []*wirepb.MirrorDifference, next uint64, err error) {
+	v := mr.osts.view.Load()
 	for _, c := range s.filter(inSync) {
 		if o := v.osts[c.OST]; o.expected {
 			return nil, 0, errUpset
@@ -121,14 +131,17 @@ func (h *Healer) verifyRange(ctx context.Context, file *heal.File, s stripe, sta
 	sources := v.sources(s)
 	report := func(c layout.Copy, ext extent.Extent, damaged bool) {
 		for size := s.component.StripeSize; !ext.Empty() && len(found) < differencesMax; {
-			n, from := min(ext.Len(), size-ext.Start%size), s.component.FileOffset(s.index, ext.Start)
+			n := min(ext.Len(), size-ext.Start%size)
+			from := s.component.FileOffset(s.index, ext.Start)
 			found = append(found, &wirepb.MirrorDifference{
-				Mirror: uint32(c.Mirror), PrimaryMirror: uint32(sources[0].Mirror), Ost: uint32(c.OST), Start: from, End: from + n, Damaged: damaged,
+				Mirror: uint32(c.Mirror), PrimaryMirror: uint32(sources[0].Mirror), Ost: uint32(c.OST), Start: from,
+				End: from + n, Damaged: damaged,
 			})
 			ext.Start += n
 		}
 	}
-	err = h.newPass(passVerify, file, sources).withRange(ctx, &heldRange{start: start, whole: start == 0}, func(r *heldRange) error {
+	p := mr.copier.newPass(passVerify, file, sources)
+	err = p.withRange(ctx, &heldRange{start: start, whole: start == 0}, func(r *heldRange) error {
 		copies, err := r.describe(wirepb.HealRequest_DIGEST, len(r.holds), true)
 		if err != nil {
 			return err
@@ -149,13 +162,13 @@ func (h *Healer) verifyRange(ctx context.Context, file *heal.File, s stripe, sta
 		if next = r.next(); next >= size {
 			next = extent.EOF
 		}
-		if len(found) > 0 && h.aboutToCompare(r.file) {
+		if len(found) > 0 && mr.queue.aboutToCompare(r.file) {
 			return errUpset
 		}
 		return nil
 	})
 	if missing, ok := errors.AsType[missingError](err); ok {
-		if now, err := h.o.Files.File(file.FID); err != nil || now.Layout.Gen != file.Layout.Gen {
+		if now, err := mr.files.File(file.FID); err != nil || now.Layout.Gen != file.Layout.Gen {
 			return nil, 0, errChanged
 		}
 		_, c := file.Layout.FindCopy(missing.object)
@@ -166,14 +179,4 @@ func (h *Healer) verifyRange(ctx context.Context, file *heal.File, s stripe, sta
 		return nil, 0, err
 	}
 	return found, next, nil
-}
-
-// aboutToCompare reports whether the healer is going to make the copies equal. What a dead writer has left in them is no fault until then.
-func (h *Healer) aboutToCompare(file *heal.File) bool {
-	p := situation{view: h.view.Load(), file: file}.plan()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	j := h.jobs[file.FID]
-	return file.Layout.Unsettled && (p.needs[stepCompare] || p.needs[stepTidy]) &&
-		(j == nil || j.retry[stepCompare].count+j.retry[stepTidy].count < giveUpAfter)
 }

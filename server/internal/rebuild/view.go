@@ -2,6 +2,7 @@ package rebuild
 
 import (
 	"cmp"
+	"errors"
 	"iter"
 	"maps"
 	"slices"
@@ -14,11 +15,12 @@ import (
 	"github.com/strakefs/strake/server/osp"
 )
 
-// ostState is what plans need to know of an OST. The zero value is one that the MDT has not heard of.
+// ostState is what plans need to know of an OST. The zero value is one that the MDT does not know.
 type ostState struct {
 	osp.Location
 	deactivated bool // by an administrator
-	// up says that it answers. ready says that it serves the mover too. away says that it is down, and had the time to connect.
+	// up says that it replies. ready says that it serves the mover too. away says that it is down, and had the time to
+	// connect.
 	up, ready, away, overdue bool
 	// longAway says that it has been away for longer than replacementPatience.
 	longAway bool
@@ -29,7 +31,8 @@ type ostState struct {
 	// tight says that it has no room for new copies beside its headroom.
 	tight bool
 	room  space.Level
-	// started is when its process started, and calm the later of that and its last eviction of a writer; both on the MDT's clock.
+	// started is when its process started, and calm the later of that and its last eviction of a writer; both on the
+	// MDT's clock.
 	started, calm time.Time
 }
 
@@ -41,7 +44,8 @@ type view struct {
 
 // equal reports whether two views agree in their pools, and in the part of each OST's state that key picks.
 func (v *view) equal(w *view, key func(ostState) ostState) bool {
-	return maps.EqualFunc(v.osts, w.osts, func(a, b ostState) bool { return key(a) == key(b) }) && maps.EqualFunc(v.pools, w.pools, slices.Equal)
+	return maps.EqualFunc(v.osts, w.osts, func(a, b ostState) bool { return key(a) == key(b) }) &&
+		maps.EqualFunc(v.pools, w.pools, slices.Equal)
 }
 
 // stripe is one stripe of a file, mirrored or not, or one shard of a coded component (shardsOf).
@@ -52,8 +56,8 @@ type stripe struct {
 	copies    []layout.Copy
 }
 
-// stripesOf iterates over the stripes that have objects and are not coded. Each is valid until the next, and the caller may change the
-// layout's copies in between.
+// stripesOf iterates over the stripes that have objects and are not coded. Each is valid until the next, and the caller
+// may change the layout's copies in between.
 func stripesOf(l *layout.Layout) iter.Seq[stripe] {
 	return func(yield func(stripe) bool) {
 		for i := range l.Components {
@@ -65,7 +69,8 @@ func stripesOf(l *layout.Layout) iter.Seq[stripe] {
 				s := stripe{component: c, index: layout.StripeIndex(k), mirrors: c.Mirrors}
 				s.copies = c.CopiesOf(s.index)
 				if len(c.Mirrors) == 0 {
-					s.mirrors, s.copies = layout.NewMirrors(1), []layout.Copy{{Stripe: primary, Index: s.index, Mirror: 1}}
+					s.mirrors = layout.NewMirrors(1)
+					s.copies = []layout.Copy{{Stripe: primary, Index: s.index, Mirror: 1}}
 				}
 				if !yield(s) {
 					return
@@ -127,7 +132,8 @@ func (v *view) sources(s stripe) []layout.Copy {
 	return list
 }
 
-// sharesDomain reports whether an OST is in the failure domain of one of the copies that rival picks. Those on overdue OSTs do not count.
+// sharesDomain reports whether an OST is in the failure domain of one of the copies that rival picks. Those on overdue
+// OSTs do not count.
 func (v *view) sharesDomain(s stripe, ost layout.OSTIndex, rival func(layout.Copy) bool) bool {
 	return slices.ContainsFunc(s.copies, func(c layout.Copy) bool {
 		return rival(c) && !v.osts[c.OST].overdue && v.osts[c.OST].Domain == v.osts[ost].Domain
@@ -176,4 +182,19 @@ func (v *view) expectsOST() bool {
 		}
 	}
 	return false
+}
+
+func (s stripe) uses(ost layout.OSTIndex) bool {
+	return slices.ContainsFunc(s.copies, func(c layout.Copy) bool { return c.OST == ost })
+}
+
+// obstacle says why a stripe that needs a new copy has no transfer.
+func (v *view) obstacle(s stripe) error {
+	if s.component.Coded() && v.isReadable(s.component) {
+		return errNoPlace
+	}
+	if len(v.sources(s)) == 0 {
+		return errors.New("each OST with a copy in sync is down, in recovery, or too old for mirrors")
+	}
+	return errNoPlace
 }

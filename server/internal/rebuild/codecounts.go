@@ -1,12 +1,9 @@
 package rebuild
 
 import (
-	"cmp"
 	"slices"
-	"time"
 
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/internal/redundancy"
 	"github.com/strakefs/strake/internal/rules/space"
 )
 
@@ -22,7 +19,7 @@ func (k codeInPool) component() *layout.Component {
 	return &layout.Component{Code: k.code, Pool: k.pool}
 }
 
-// codeCounts is the part of a census that is about codes. It is guarded by census.mu.
+// codeCounts is the part of fileCounts that is about codes. It is guarded by fileCounts.mu.
 type codeCounts struct {
 	coded, waiting int64
 	// waitingBy counts a waiting file under its last component that waits.
@@ -56,8 +53,9 @@ type setCount struct {
 }
 
 // addSetLocked counts the objects of one set of a coded component.
-func (c *census) addSetLocked(component *layout.Component, set layout.Set, n int64) (count setCount) {
-	hosts, domains := make([]string, 0, layout.MaxShards), make([]string, 0, layout.MaxShards)
+func (c *fileCounts) addSetLocked(component *layout.Component, set layout.Set, n int64) (count setCount) {
+	hosts := make([]string, 0, layout.MaxShards)
+	domains := make([]string, 0, layout.MaxShards)
 	for shard := range set.Domains() {
 		o, ok := component.ShardAt(set.Index(shard))
 		if !ok {
@@ -65,24 +63,29 @@ func (c *census) addSetLocked(component *layout.Component, set layout.Set, n int
 		}
 		c.objects[o.OST] += n
 		if at := c.view.osts[o.OST]; at.up {
-			hosts, domains = append(hosts, at.Host), append(domains, at.Domain)
+			hosts = append(hosts, at.Host)
+			domains = append(domains, at.Domain)
 		} else {
 			c.copies[o.OST] += n
 		}
 	}
 	for shard := range set.Domains() { // All that share a domain count, since a shape has no order of shards.
-		if o, ok := component.ShardAt(set.Index(shard)); ok && c.view.osts[o.OST].up && occurrences(domains, c.view.osts[o.OST].Domain) > 1 {
+		if o, ok := component.ShardAt(set.Index(shard)); ok && c.view.osts[o.OST].up &&
+			occurrences(domains, c.view.osts[o.OST].Domain) > 1 {
 			c.crowded[o.OST] += n
 		}
 	}
-	copies, lacking := component.CopiesOfSet(set, c.view.isUp), set.Domains()-len(hosts)
+	copies := component.CopiesOfSet(set, c.view.isUp)
+	lacking := set.Domains() - len(hosts)
 	if copies == 0 {
 		return setCount{degraded: true}
 	}
 	count = setCount{copies: copies, hosts: spareHosts(hosts, copies-1) + 1, degraded: lacking > 0}
 	if count.degraded {
 		free := func(o ostState) bool { return !slices.Contains(domains, o.Domain) }
-		count.unplaced = c.view.countDomains(component, func(o ostState) bool { return free(o) && o.open && !o.tight }) < lacking
+		count.unplaced = c.view.countDomains(component, func(o ostState) bool {
+			return free(o) && o.open && !o.tight
+		}) < lacking
 		count.noDomain = c.view.countDomains(component, func(o ostState) bool { return free(o) && isActive(o) }) < lacking
 	}
 	return count
@@ -115,7 +118,7 @@ func spareHosts(hosts []string, spare int) (failed int) {
 }
 
 // hasCodes reports whether any file with objects has a code. c may be nil.
-func (c *census) hasCodes() bool {
+func (c *fileCounts) hasCodes() bool {
 	if c == nil {
 		return false
 	}
@@ -125,7 +128,7 @@ func (c *census) hasCodes() bool {
 }
 
 // waitingCodes returns the numbers of waiting files. c may be nil.
-func (c *census) waitingCodes() map[codeInPool]int64 {
+func (c *fileCounts) waitingCodes() map[codeInPool]int64 {
 	waiting := map[codeInPool]int64{}
 	if c == nil {
 		return waiting
@@ -141,7 +144,7 @@ func (c *census) waitingCodes() map[codeInPool]int64 {
 }
 
 // hurries reports whether files are waiting whose OSTs are short of room. c may be nil.
-func (c *census) hurries(v *view) bool {
+func (c *fileCounts) hurries(v *view) bool {
 	for key := range c.waitingCodes() {
 		if v.carries(key.component()) && v.lacksRoom(key.component(), space.Short) {
 			return true
@@ -149,45 +152,3 @@ func (c *census) hurries(v *view) bool {
 	}
 	return false
 }
-
-// codingStatus is the part of Status that is about codes. c may be nil.
-func (k *coder) codingStatus(v *view, c *census) (s redundancy.Coding) {
-	h := k.h
-	if code := h.o.DefaultCode(); !code.IsZero() {
-		s.Default, s.DefaultMirrors, s.DefaultDomains = code.String(), int(code.Parity)+1, code.Domains()
-	}
-	if !c.hasCodes() {
-		return s
-	}
-	c.mu.Lock()
-	s.CodedFiles, s.WaitingFiles = unsigned(c.codes.coded), unsigned(c.codes.waiting)
-	c.mu.Unlock()
-	s.SavedBytes, s.Paused = k.cold.saved.Load(), k.cold.paused.Load() && s.WaitingFiles > 0
-	s.Hurried = !s.Paused && c.hurries(v)
-	for key, files := range c.waitingCodes() {
-		if has := v.countDomains(key.component(), isActive); has < key.code.Domains() && !v.expectsOST() {
-			s.Unfit = append(s.Unfit, redundancy.UnfitCode{Code: key.code.String(), Pool: key.pool, Files: uint64(files), Needs: key.code.Domains(), Has: has})
-		}
-	}
-	slices.SortFunc(s.Unfit, func(a, b redundancy.UnfitCode) int {
-		return cmp.Or(cmp.Compare(a.Code, b.Code), cmp.Compare(a.Pool, b.Pool))
-	})
-	s.MismatchFiles, s.Mismatches = k.mismatches.summary()
-	s.HeldFiles, s.Held = k.heldBack.summary()
-
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for j := range k.thawing {
-		if t := j.thaw; h.jobs[j.fid] != j || len(t.wanted(time.Now())) == 0 {
-			delete(k.thawing, j)
-		} else if len(s.Thaws) < thawsListed {
-			seconds := int64(time.Since(t.began).Seconds())
-			s.Thaws = append(s.Thaws, redundancy.Thaw{File: t.name, BytesDone: t.bytesDone, BytesLeft: t.bytesLeft, Seconds: seconds})
-		}
-	}
-	slices.SortFunc(s.Thaws, func(a, b redundancy.Thaw) int { return cmp.Compare(a.File, b.File) })
-	return s
-}
-
-// thawsListed bounds the thaws of a status.
-const thawsListed = 100
