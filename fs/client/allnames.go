@@ -9,8 +9,8 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 )
 
-// learnNames lists a directory, so that lookups of new names in it need no request. After an error, such as the caller's lack of read
-// permission, those lookups go on to the MDT.
+// learnNames lists a directory, so that lookups of new names in it need no request. After an error, such as the
+// caller's lack of read permission, those lookups go on to the MDT.
 func (c *Client) learnNames(ctx context.Context, who *mdc.Caller, dir fid.FID) {
 	request := c.meta.BeginLookup(dir)
 	if names, complete := c.ListNames(ctx, who, dir); complete {
@@ -18,7 +18,8 @@ func (c *Client) learnNames(ctx context.Context, who *mdc.Caller, dir fid.FID) {
 	}
 }
 
-// ListNames asks the MDT for a directory's names, without "." and "..". complete is false after an error, and if they are too many.
+// ListNames asks the MDT for a directory's names, without "." and "..". complete is false after an error, and if they
+// are too many.
 func (c *Client) ListNames(ctx context.Context, who *mdc.Caller, dir fid.FID) (names []string, complete bool) {
 	buf := c.dirBuffers.Get().(*[dirBuffer]byte)
 	defer c.dirBuffers.Put(buf)
@@ -39,7 +40,8 @@ func (c *Client) ListNames(ctx context.Context, who *mdc.Caller, dir fid.FID) (n
 	return nil, false
 }
 
-// AloneIn reports whether no other client seems to use a directory that is small enough for ListNames. It then gives its name and attributes.
+// AloneIn reports whether no other client seems to use a directory that is small enough for ListNames. It then gives
+// its name and attributes.
 func (c *Client) AloneIn(dir fid.FID, a *attr.Attr) (at Entry, alone bool) {
 	if c.meta.Contended(dir) || c.meta.NextUse(dir) != metacache.UnknownUse || !c.meta.Peek(dir, a) {
 		return at, false

@@ -14,22 +14,24 @@ import (
 // due reports whether a read at t moves the access time of an inode with these times.
 func (p Atime) due(atime, mtime, ctime, t attr.Time) bool {
 	const day = 24 * 60 * 60
-	return p == StrictAtime || p == Relatime && (atime.Compare(mtime) <= 0 || atime.Compare(ctime) <= 0 || t.Sec-atime.Sec >= day)
+	isOutdated := atime.Compare(mtime) <= 0 || atime.Compare(ctime) <= 0 || t.Sec-atime.Sec >= day
+	return p == StrictAtime || (p == Relatime && isOutdated)
 }
 
 // atimePolicy is the policy for an inode that is opened with these flags of open(2).
 func (c *Client) atimePolicy(a *attr.Attr, flags uint32) Atime {
-	if c.opts.readOnly(a.FID) || flags&syscall.O_NOATIME != 0 || a.Flags&attr.FlagNoAtime != 0 || a.IsDir() && c.opts.NoDirAtime {
+	isExemptDir := a.IsDir() && c.opts.NoDirAtime
+	if c.opts.readOnly(a.FID) || flags&syscall.O_NOATIME != 0 || a.Flags&attr.FlagNoAtime != 0 || isExemptDir {
 		return NoAtime
 	}
 	return c.opts.Atime
 }
 
-// cachedReads is what a handle knows of reads that the kernel serves from its page cache. FUSE reports none of them. So a handle that could have made
-// such reads, and has shown no other use, counts as having read when it is closed.
+// cachedReads is what a handle knows of reads that the kernel serves from its page cache. FUSE reports none of them. So
+// a handle that could have made such reads, and has shown no other use, counts as having read when it is closed.
 type cachedReads struct {
-	// possible says that the handle is open for reading a file that it has not just created or emptied. hadPages says that the kernel may have had
-	// pages of the file at the open, or needs none because the file is empty.
+	// possible says that the handle is open for reading a file that it has not just created or emptied. hadPages says
+	// that the kernel may have had pages of the file at the open, or needs none because the file is empty.
 	possible, hadPages bool
 	// notReads is the inode's at the open.
 	notReads uint32
@@ -42,7 +44,8 @@ func (h *Handle) expectCachedReads(e *mdc.Entry, flags uint32) {
 	r := &h.cached
 	r.possible = h.atime != NoAtime && flags&syscall.O_ACCMODE != syscall.O_WRONLY && flags&syscall.O_TRUNC == 0 && !e.Created
 	if r.possible {
-		r.hadPages = e.Attr.Size == 0 && e.Attr.SizeValid || h.c.meta.HasPages(h.in.fid)
+		isEmpty := e.Attr.Size == 0 && e.Attr.SizeValid
+		r.hadPages = isEmpty || h.c.meta.HasPages(h.in.fid)
 		r.notReads = h.in.notReads.Load()
 	}
 }
@@ -55,22 +58,24 @@ func (h *Handle) noteRead() {
 	h.in.accessed(h.atime)
 }
 
-// noteCachedReads moves the access time at a close, if the handle has probably read from the page cache. A time that was set since the open stays: that is
-// how a program hides its reads.
+// noteCachedReads moves the access time at a close, if the handle has probably read from the page cache. A time that
+// was set since the open stays: that is how a program hides its reads.
 func (h *Handle) noteCachedReads() {
 	r, in := &h.cached, h.in
 	if !r.possible || !h.caches || r.seen.Load() || r.notReads != in.notReads.Load() {
 		return
 	}
 	in.mu.Lock()
-	pages, wrote := r.hadPages || in.paged || in.filled.Load(), h.write && in.times.mtime.moved
+	pages := r.hadPages || in.paged || in.filled.Load()
+	wrote := h.write && in.times.mtime.moved
 	in.mu.Unlock()
 	if pages && !wrote && in.accessed(h.atime) {
 		h.c.dropKernelAttr(in.fid)
 	}
 }
 
-// NoteFlagsIoctl tells that a file is open for the sake of its inode flags, as in lsattr(1) and chattr(1), so that its close does not count as a read.
+// NoteFlagsIoctl tells that a file is open for the sake of its inode flags, as in lsattr(1) and chattr(1), so that its
+// close does not count as a read.
 func (c *Client) NoteFlagsIoctl(f fid.FID) {
 	if in := c.find(f.Ino()); in != nil {
 		in.notReads.Add(1)
@@ -86,8 +91,8 @@ func (c *Client) dropKernelAttr(f fid.FID) {
 	}
 }
 
-// pendingAtimes holds the access times of directories and symbolic links until the MDT has acknowledged them, by inode number. It is bounded by the
-// open directories and the queue of reports. Regular files keep theirs in their inode.
+// pendingAtimes holds the access times of directories and symbolic links until the MDT has acknowledged them, by inode
+// number. It is bounded by the open directories and the queue of reports. Regular files keep theirs in their inode.
 type pendingAtimes struct{ *xsync.Map[uint64, attr.Time] }
 
 func newPendingAtimes() pendingAtimes { return pendingAtimes{xsync.NewMap[uint64, attr.Time]()} }
@@ -102,7 +107,8 @@ func (p pendingAtimes) complete(a *attr.Attr) {
 	}
 }
 
-// noteAccess moves the access time of a directory or symbolic link with the attributes a, if the policy says so, and reports whether it has.
+// noteAccess moves the access time of a directory or symbolic link with the attributes a, if the policy says so, and
+// reports whether it has.
 func (c *Client) noteAccess(a attr.Attr, policy Atime) bool {
 	c.atimes.complete(&a)
 	t := now()
@@ -113,7 +119,8 @@ func (c *Client) noteAccess(a attr.Attr, policy Atime) bool {
 	return true
 }
 
-// beforeAtimeIsSet keeps the report of an earlier read from undoing a setattr with these bits. in is nil for an inode that is not a file in use.
+// beforeAtimeIsSet keeps the report of an earlier read from undoing a setattr with these bits. in is nil for an inode
+// that is not a file in use.
 func (c *Client) beforeAtimeIsSet(ctx context.Context, f fid.FID, in *inode, valid attr.Valid) error {
 	if !valid.Any(attr.ValidAtime | attr.ValidAtimeNow) {
 		return nil
@@ -130,7 +137,9 @@ func (c *Client) beforeAtimeIsSet(ctx context.Context, f fid.FID, in *inode, val
 // withAtime adds an inode's pending access time to its report.
 func (c *Client) withAtime(r mdc.Report) mdc.Report {
 	if t, ok := c.atimes.Load(r.FID.Ino()); ok {
-		r.Valid, r.Atime, r.Notify = attr.ValidAtime, t, &atimeReport{c, r.FID, t}
+		r.Valid = attr.ValidAtime
+		r.Atime = t
+		r.Notify = &atimeReport{c, r.FID, t}
 	}
 	return r
 }
@@ -142,7 +151,8 @@ type atimeReport struct {
 	atime attr.Time
 }
 
-// Reported implements mdc.Reporter. The MDT calls back no lock of the mount that reports, so the cached attributes are brought up to date here.
+// Reported implements mdc.Reporter. The MDT calls back no lock of the mount that reports, so the cached attributes are
+// brought up to date here.
 func (r *atimeReport) Reported(err error) {
 	c, ino := r.c, r.fid.Ino()
 	c.meta.MarkAttrChanged(r.fid) // A reply that is under way may have the old time.
@@ -160,14 +170,15 @@ func (r *atimeReport) Reported(err error) {
 // fileAtimeReport is atimeReport for a regular file, whose inode has the time.
 type fileAtimeReport inode
 
-// Reported implements mdc.Reporter, and ends the reference that the report holds. Where the MDT is sure to have taken the time, the cached
-// attributes get it too and stay valid.
+// Reported implements mdc.Reporter, and ends the reference that the report holds. Where the MDT is sure to have taken
+// the time, the cached attributes get it too and stay valid.
 func (r *fileAtimeReport) Reported(err error) {
 	in := (*inode)(r)
 	c := in.c
 	defer c.put(in)
 	in.mu.Lock()
-	t, taken := in.times.reportedAtime, in.times.atime.moved && err == nil
+	t := in.times.reportedAtime
+	taken := in.times.atime.moved && err == nil
 	in.mu.Unlock()
 	c.meta.MarkChanged(in.fid) // A reply that is under way may have the old time.
 	if !taken || !c.meta.AdvanceAtime(in.fid, t) {
@@ -175,7 +186,8 @@ func (r *fileAtimeReport) Reported(err error) {
 	}
 }
 
-// NoteListing moves the directory's access time for a readdir of an application, as the policy says. The MDT hears of it with Release.
+// NoteListing moves the directory's access time for a readdir of an application, as the policy says. The MDT hears of
+// it with Release.
 func (d *Dir) NoteListing() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -27,8 +27,8 @@ func (h *Handle) OtherWriters() kernelcache.Writer {
 	return kernelcache.ActiveWriter
 }
 
-// meetWriters takes what the reply to an open has stated of the other writers, and returns it. For an MDT that states nothing the lock on
-// the size tells. writes says that the open is for writing.
+// meetWriters takes what the reply to an open has stated of the other writers, and returns it. For an MDT that states
+// nothing the lock on the size tells. writes says that the open is for writing.
 func (in *inode) meetWriters(stated wire.Writers, writes bool) wire.Writers {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -48,7 +48,8 @@ func (in *inode) meetWriters(stated wire.Writers, writes bool) wire.Writers {
 	return stated
 }
 
-// SoleWriter reports whether no other client can have stored into a mapping of the file since this mount has opened it for writing.
+// SoleWriter reports whether no other client can have stored into a mapping of the file since this mount has opened it
+// for writing.
 func (h *Handle) SoleWriter() bool {
 	h.in.mu.Lock()
 	defer h.in.mu.Unlock()
@@ -93,9 +94,9 @@ func (h *Handle) leaveCaching() {
 }
 
 // Join is for a handle that was just opened to read and write a file that others may write, and whose calls go past the
-// kernel's pages. While it is open these are filled under write locks: the kernel tells of no store, and writes whole pages
-// back, so that two clients with one page would undo each other's stores. Only the first of a file's writers maps pages under
-// read locks, which no write lock goes with.
+// kernel's pages. While it is open these are filled under write locks: the kernel tells of no store, and writes whole
+// pages back, so that two clients with one page would undo each other's stores. Only the first of a file's writers maps
+// pages under read locks, which no write lock goes with.
 func (h *Handle) Join() {
 	h.joined = true
 	h.in.mu.Lock()
@@ -107,10 +108,14 @@ func (h *Handle) Join() {
 func (h *Handle) Bypasses() bool { return h.bypasses }
 
 // Paged reports whether writes go through the kernel's pages.
-func (h *Handle) Paged() bool { return h.forced || !h.append && !h.direct && !h.joined && !h.bypasses }
+func (h *Handle) Paged() bool {
+	avoidsPages := h.append || h.direct || h.joined || h.bypasses
+	return h.forced || !avoidsPages
+}
 
-// ForcePages makes a handle that was just opened go through the page cache whatever its flags: before Linux 6.6 no other handle can be mapped shared.
-// Where it has joined other writers, the pages that were filled under read locks are dropped; that waits until ctx ends.
+// ForcePages makes a handle that was just opened go through the page cache whatever its flags: before Linux 6.6 no
+// other handle can be mapped shared. Where it has joined other writers, the pages that were filled under read locks are
+// dropped; that waits until ctx ends.
 func (h *Handle) ForcePages(ctx context.Context) {
 	h.forced = true
 	h.in.refills.ExpectSilentDrops() // The kernel drops pages by itself around a write with O_DIRECT.

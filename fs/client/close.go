@@ -17,8 +17,8 @@ type Processes interface {
 	ThreadExists(thread uint32) bool
 }
 
-// ProcessViewer is a Kernel that knows the processes of its callers. With any other Kernel, every close waits for the write-back,
-// and only a close by the opening thread takes its error for good.
+// ProcessViewer is a Kernel that knows the processes of its callers. With any other Kernel, every close waits for the
+// write-back, and only a close by the opening thread takes its error for good.
 type ProcessViewer interface {
 	Processes() Processes
 }
@@ -34,12 +34,14 @@ func processesOf(k *kernelRef) Processes {
 	return nil
 }
 
-// FlushFor serves one close(2) by a thread, 0 if the kernel cannot name it. It returns nil when the servers have acknowledged all that was written to the
-// file on this mount, and otherwise the error of the write-back. It waits for servers that are away until ctx ends.
+// FlushFor serves one close(2) by a thread, 0 if the kernel cannot name it. It returns nil when the servers have
+// acknowledged all that was written to the file on this mount, and otherwise the error of the write-back. It waits for
+// servers that are away until ctx ends.
 //
-// A process that has only inherited the descriptor neither waits nor takes the error. Every forked child closes what it inherits, and it may be the
-// command that brings the server back. The process that wrote the bytes has its own close still to come. A close by any process but the opener's leaves
-// the error to be reported again, because a child that exits ignores it. Nobody knows who has stored into a mapping, so every process waits for such bytes.
+// A process that has only inherited the descriptor neither waits nor takes the error. Every forked child closes what it
+// inherits, and it may be the command that brings the server back. The process that wrote the bytes has its own close
+// still to come. A close by any process but the opener's leaves the error to be reported again, because a child that
+// exits ignores it. Nobody knows who has stored into a mapping, so every process waits for such bytes.
 // Precondition: the caller is the goroutine that serves ctx.
 func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 	h.cached.flushed.Store(true)
@@ -49,7 +51,8 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 		return h.Flush()
 	}
 	file := h.in.file
-	writes, mapped := h.writers.count(), h.in.mappedWrites.Load()
+	writes := h.writers.count()
+	mapped := h.in.mappedWrites.Load()
 	unwritten := file.Unwritten()
 	if !unwritten && file.LastFailure().Number == h.told.Load() {
 		return h.flushed(ctx, writes, mapped)
@@ -91,8 +94,8 @@ func (h *Handle) flushed(ctx context.Context, writes, mapped uint64) error {
 	return h.in.noteClose(ctx, stored)
 }
 
-// UnlockInBackground releases an owner's fcntl locks for a close whose caller was killed during the write-back. The request must still be sent, and
-// nobody is left to wait for it.
+// UnlockInBackground releases an owner's fcntl locks for a close whose caller was killed during the write-back. The
+// request must still be sent, and nobody is left to wait for it.
 func (h *Handle) UnlockInBackground(owner uint64) {
 	h.c.retire.aside(func() {
 		if err := h.Unlock(h.c.ctx, owner, false); err != nil && h.c.ctx.Err() == nil {
@@ -104,10 +107,12 @@ func (h *Handle) UnlockInBackground(owner uint64) {
 // writerThreadsMax bounds the threads that a handle remembers. With more, every process that closes the handle waits.
 const writerThreadsMax = 256
 
-// writerThreads is the threads that have written through a handle since its data was last flushed. The zero value is empty.
+// writerThreads is the threads that have written through a handle since its data was last flushed. The zero value is
+// empty.
 type writerThreads struct {
 	mu sync.Mutex
-	// ids has each thread once; 0 stands for threads that are not known. It begins in first, which saves most handles an allocation. guarded by mu
+	// ids has each thread once; 0 stands for threads that are not known. It begins in first, which saves most handles
+	// an allocation. guarded by mu
 	ids   []uint32
 	first [2]uint32
 	// writes counts the calls of add. guarded by mu
@@ -147,7 +152,8 @@ func (w *writerThreads) flushed(writes uint64) {
 	}
 }
 
-// includes reports whether the thread closer may belong to a process that has written, or to that of the thread opener. In doubt it says yes.
+// includes reports whether the thread closer may belong to a process that has written, or to that of the thread opener.
+// In doubt it says yes.
 func (w *writerThreads) includes(processes Processes, closer, opener uint32) bool {
 	if closer == opener {
 		return true

@@ -35,7 +35,8 @@ type closing struct {
 
 func (c *closing) retiring() bool { return c.state != closeNone }
 
-// lastClose notes the close of a writer's last handle. begins says that the caller has to start the retirement, whose report closes the handle.
+// lastClose notes the close of a writer's last handle. begins says that the caller has to start the retirement, whose
+// report closes the handle.
 func (c *closing) lastClose(handle uint64) (begins bool) {
 	if c.retiring() {
 		c.state = closeAgain

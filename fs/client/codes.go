@@ -23,7 +23,8 @@ func (p codes) Cut(ctx context.Context, f fid.FID, size uint64) error {
 }
 
 func (p codes) await(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) error {
-	request.Seq, request.Oid = uint64(f.Seq), f.OID
+	request.Seq = uint64(f.Seq)
+	request.Oid = f.OID
 	if err := p.c.mdts.Of(f).MDC.AwaitThaw(ctx, request); err != nil {
 		return fmt.Errorf("client: turning coded data of %v back into mirrors: %w", f, err)
 	}

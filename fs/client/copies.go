@@ -13,8 +13,8 @@ import (
 	"github.com/strakefs/strake/internal/base/handover"
 )
 
-// copyRequestsMax bounds the requests of each kind about failed copies. An OST that goes down causes one for every file that is being written,
-// and the calls that a recall waits for need request slots too.
+// copyRequestsMax bounds the requests of each kind about failed copies. An OST that goes down causes one for every file
+// that is being written, and the calls that a recall waits for need request slots too.
 const copyRequestsMax = 3
 
 // copies implements lov.Copies.
@@ -27,7 +27,8 @@ func newCopies(c *Client) *copies {
 	return &copies{c, semaphore.NewWeighted(copyRequestsMax), semaphore.NewWeighted(copyRequestsMax)}
 }
 
-// FailCopy implements lov.Copies. It outlasts io_timeout, because the MDT would otherwise take copies for equal that are not.
+// FailCopy implements lov.Copies. It outlasts io_timeout, because the MDT would otherwise take copies for equal that
+// are not.
 func (p *copies) FailCopy(f fid.FID, object layout.Stripe, gen uint32) (*layout.Layout, error) {
 	c := p.c
 	if err := p.fails.Acquire(c.ctx, 1); err != nil {

@@ -16,13 +16,15 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 )
 
-// This file is what the metadata write-back cache (internal/client/writeback), which stands in front of a Client, needs of it.
+// This file is what the metadata write-back cache (internal/client/writeback), which stands in front of a Client, needs
+// of it.
 
-// Deferrer answers calls about the inodes that it holds, and sends their changes later.
+// Deferrer replies to calls about the inodes that it holds, and sends their changes later.
 type Deferrer interface {
 	// Holds reports whether the MDT's replies about an inode may be out of date.
 	Holds(f fid.FID) bool
-	// Entered tells of a directory's attributes after a request that has added a name (1), removed it (-1) or replaced it (0).
+	// Entered tells of a directory's attributes after a request that has added a name (1), removed it (-1) or replaced
+	// it (0).
 	Entered(dir attr.Attr, name string, delta int)
 	// Flush waits until the MDT has all that is deferred.
 	Flush(ctx context.Context) error
@@ -81,10 +83,12 @@ func (c *Client) Outdate(f fid.FID) {
 	c.meta.Names.Forget(f.Ino())
 }
 
-// MadeHeld tells of a new directory that the Deferrer holds. NameAdded and NameRemoved, or Outdate, must follow each deferred change of its names.
+// MadeHeld tells of a new directory that the Deferrer holds. NameAdded and NameRemoved, or Outdate, must follow each
+// deferred change of its names.
 func (c *Client) MadeHeld(dir, parent fid.FID) { c.meta.Tables.Made(dir, parent, 0) }
 
-// NameAdded tells that the MDT has acknowledged a deferred change which gives an inode a name. cookie is 0 if the MDT has not told it.
+// NameAdded tells that the MDT has acknowledged a deferred change which gives an inode a name. cookie is 0 if the MDT
+// has not told it.
 func (c *Client) NameAdded(at Entry, inode *attr.Attr, cookie uint64, transno wire.Transno) {
 	c.meta.DeferredEntryChanged(at.Parent, transno, metacache.Added(at.Name, inode, cookie))
 }
@@ -94,7 +98,7 @@ func (c *Client) NameRemoved(at Entry, transno wire.Transno) {
 	c.meta.DeferredEntryChanged(at.Parent, transno, metacache.Removed(at.Name))
 }
 
-// TakeBack makes the kernel forget what it was told of an inode with one name. It waits for no request.
+// TakeBack makes the kernel forget what it has cached of an inode with one name. It waits for no request.
 func (c *Client) TakeBack(f fid.FID, at Entry, told Told) {
 	k := c.kernel.Load()
 	if k != nil && told.Entry {
@@ -107,8 +111,8 @@ func (c *Client) TakeBack(f fid.FID, at Entry, told Told) {
 
 // NameDropper is a Kernel that drops many names faster than one by one.
 type NameDropper interface {
-	// TryDropNames is DropEntries for names of one directory, where names[i] leads to children[i]. It reports false if some may be left.
-	// It may go on reading names after it has returned.
+	// TryDropNames is DropEntries for names of one directory, where names[i] leads to children[i]. It reports false if
+	// some may be left. It may go on reading names after it has returned.
 	TryDropNames(dir fid.FID, names []string, children []fid.FID) bool
 }
 
@@ -122,7 +126,8 @@ func (c *Client) TryDropNames(dir fid.FID, names []string, children []fid.FID) b
 	return ok && dropper.TryDropNames(dir, names, children)
 }
 
-// Follow has the kernel's entry of a directory follow renames by other clients, for which it fetches the name's lock. It does not wait.
+// Follow has the kernel's entry of a directory follow renames by other clients, for which it fetches the name's lock.
+// It does not wait.
 func (c *Client) Follow(dir fid.FID, at Entry) {
 	c.retire.aside(func() {
 		var a attr.Attr
@@ -136,7 +141,7 @@ func (c *Client) Follow(dir fid.FID, at Entry) {
 	})
 }
 
-// NoteRename tells of a rename that the Deferrer has answered: see Renaming.
+// NoteRename tells of a rename that the Deferrer has replied to: see Renaming.
 func (c *Client) NoteRename() { c.renamedAt.Store(time.Now().UnixNano()) }
 
 // NoteLoss makes the next sync of the mount fail.
@@ -150,14 +155,16 @@ func (c *Client) AtimeDue(a *attr.Attr, flags uint32) bool {
 // AtimeDue is Client.AtimeDue for a listing of the directory, whose attributes are a.
 func (d *Dir) AtimeDue(a *attr.Attr) bool { return d.atime.due(a.Atime, a.Mtime, a.Ctime, now()) }
 
-// Adopt is Open for a file that the kernel has open already, through its page cache if paged. The kernel's size and pages are right. It drops
-// none of them: the request that waits for Adopt may have one locked.
+// Adopt is Open for a file that the kernel has open already, through its page cache if paged. The kernel's size and
+// pages are right. It drops none of them: the request that waits for Adopt may have one locked.
 // Precondition: no other client has seen the file.
 func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32, paged bool) (*Handle, error) {
 	var a attr.Attr
 	uncounted := *who
 	uncounted.Job = nil
-	h, err := c.open(ctx, &uncounted, f, opening{flags: flags, thread: who.PID, job: who.Job, uid: who.UID, gid: who.GID, adopted: true}, &a)
+	h, err := c.open(ctx, &uncounted, f, opening{
+		flags: flags, thread: who.PID, job: who.Job, uid: who.UID, gid: who.GID, adopted: true,
+	}, &a)
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +194,8 @@ func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags ui
 	return h, nil
 }
 
-// ServeDeferred prepares the handle of a new, unnamed inode for a file that the kernel has open already, past its page cache. who has opened it.
+// ServeDeferred prepares the handle of a new, unnamed inode for a file that the kernel has open already, past its page
+// cache. who has opened it.
 func (h *Handle) ServeDeferred(who *mdc.Caller) {
 	h.openedBy(who)
 	h.passPages(who)
@@ -218,7 +226,8 @@ func (h *Handle) openedBy(who *mdc.Caller) {
 	h.in.file.SetGroup(who.GID)
 }
 
-// DeferredWriters is the threads that have written to an open file without a Handle. The zero value is empty. Safe for concurrent use.
+// DeferredWriters is the threads that have written to an open file without a Handle. The zero value is empty. Safe for
+// concurrent use.
 type DeferredWriters struct{ threads writerThreads }
 
 // Add notes a write by a thread, 0 if the kernel cannot name it.
@@ -235,12 +244,15 @@ func (c *Client) Inherited(w *DeferredWriters, closer, opener uint32) bool {
 // UpdateAttr brings the size, blocks and times in a up to date with this mount's writes.
 func (h *Handle) UpdateAttr(a *attr.Attr) { h.in.complete(a) }
 
-// WriteBack sends the file's dirty data, and returns the error of any write that has failed. The mount's timeout does not end its wait.
+// WriteBack sends the file's dirty data, and returns the error of any write that has failed. The mount's timeout does
+// not end its wait.
 func (h *Handle) WriteBack(ctx context.Context) error {
 	for {
 		err := h.in.file.WriteBack(ctx)
 		if status.Of(err) != status.TimedOut || ctx.Err() != nil {
-			return cmp.Or(h.in.ioError(err), h.Flush())
+			err = h.in.ioError(err)
+			flushErr := h.Flush() // Also after a failure, so that the handle does not report it twice.
+			return cmp.Or(err, flushErr)
 		}
 	}
 }

@@ -8,10 +8,12 @@ import (
 	"github.com/strakefs/strake/internal/base/handover"
 )
 
-// This file closes a new small file for which another client is waiting (docs/design-locks.md, "Hand-over"). One request carries the bytes and
-// the size, makes the mount an idle writer, and gives up the locks that the other client would have to recall.
+// This file closes a new small file for which another client is waiting (docs/design-locks.md, "Hand-over"). One request
+// carries the bytes and the size, makes the mount an idle writer, and gives up the locks that the other client would
+// have to recall.
 //
-// Invariant: no call changes the file while that request is under way. The MDT may have made a read lock of the write lock already.
+// Invariant: no call changes the file while that request is under way. The MDT may have made a read lock of the write
+// lock already.
 
 // handOver sends a file's bytes in that way, if it can. Whatever it has not sent stays dirty. The error is ctx's.
 func (in *inode) handOver(ctx context.Context) error {
@@ -37,7 +39,8 @@ func (in *inode) handOver(ctx context.Context) error {
 	return handover.Await(ctx, done)
 }
 
-// mayHandOverLocked reports whether the file is expected by another client, lies on the MDT alone, and has no other use on this mount.
+// mayHandOverLocked reports whether the file is expected by another client, lies on the MDT alone, and has no other use
+// on this mount.
 func (in *inode) mayHandOverLocked() bool {
 	if in.closing.next == metacache.UnknownUse || in.closing.handOver != nil {
 		return false
@@ -48,8 +51,8 @@ func (in *inode) mayHandOverLocked() bool {
 	return mdtAgrees && waitsAreUnbounded && unused && in.writer.state == writerActive && in.knowsLocked() && in.file.AllOnMDT()
 }
 
-// awaitHandOver comes before a change or a new handle. It waits for no client. Precondition: the caller keeps a hand-over from
-// beginning, by holdWriter.
+// awaitHandOver comes before a change or a new handle. It waits for no client. Precondition: the caller keeps a
+// hand-over from beginning, by holdWriter.
 func (in *inode) awaitHandOver(ctx context.Context) error {
 	in.mu.Lock()
 	done := in.closing.handOver

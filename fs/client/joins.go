@@ -5,7 +5,8 @@ type joins struct {
 	// open counts the handles of the eviction epoch epoch. The MDT grants no write lock for those of an earlier one.
 	open  int32
 	epoch uint32
-	// total counts all joins so far, and ended those after which the mount was seen to be the only writer. Every later writer joins this mount.
+	// total counts all joins so far, and ended those after which the mount was seen to be the only writer. Every later
+	// writer joins this mount.
 	total, ended uint32
 }
 

@@ -13,8 +13,8 @@ import (
 // Told is what the kernel may cache of a reply.
 type Told struct{ Entry, Attr bool }
 
-// Tell says what the kernel may cache of attributes that go to it now, as the reply about an entry or, with an empty name,
-// about an inode. That is invalidated before its lock is released.
+// Tell says what the kernel may cache of attributes that go to it now, as the reply about an entry or, with an empty
+// name, about an inode. That is invalidated before its lock is released.
 func (c *Client) Tell(a *attr.Attr, parent uint64, entry string) (t Told) {
 	t.Entry, t.Attr = c.meta.Allow(a, parent, entry)
 	return t

@@ -6,9 +6,11 @@ import (
 	"github.com/strakefs/strake/fs/status"
 )
 
-// This file decides which handles of directories use the kernel's cache of listings. metacache.KernelListings keeps that cache right.
+// This file decides which handles of directories use the kernel's cache of listings. metacache.KernelListings keeps
+// that cache right.
 
-// coldShare bounds the entries of a cached listing whose attributes the kernel may lack, to one in so many. Each may cost a lookup at the MDT.
+// coldShare bounds the entries of a cached listing whose attributes the kernel may lack, to one in so many. Each may
+// cost a lookup at the MDT.
 const coldShare = 16
 
 // kernelListing is a handle's part in that cache.
@@ -20,9 +22,11 @@ type kernelListing struct {
 	entries, cold int
 }
 
-// CacheInKernel reports whether a handle that was just opened is to use the kernel's cache of listings. isWide is as for Wide.
+// CacheInKernel reports whether a handle that was just opened is to use the kernel's cache of listings. isWide is as
+// for Wide.
 //
-// Filling that cache would slow down a walk, so the directory must have been listed before. A listing that moves the access time must reach the client.
+// Filling that cache would slow down a walk, so the directory must have been listed before. A listing that moves the
+// access time must reach the client.
 func (d *Dir) CacheInKernel(isWide func() bool) bool {
 	meta := d.c.meta
 	if d.f.IsAlias() || !meta.Tables.WasListed(d.f) || d.AtimeDue(&d.opened) || !isWide() || !meta.KernelListings.Claim(d.f) {
@@ -45,7 +49,8 @@ func (k *kernelListing) isCaching() bool { return k.claimed || k.inherited }
 func (k *kernelListing) begin(d *Dir) {
 	if k.claimed {
 		k.begun = d.c.meta.KernelListings.Begin(d.f)
-		k.entries, k.cold = 0, 0
+		k.entries = 0
+		k.cold = 0
 	}
 }
 
@@ -60,7 +65,8 @@ func (k *kernelListing) count(e *mdc.Dirent, isWarm bool) {
 // end comes before the empty reply that ends a listing of d.
 func (k *kernelListing) end(d *Dir) error {
 	if k.isCaching() && d.at == 0 {
-		return status.NotExist // Only a removed directory lacks its dots. The kernel would cache an empty listing without a page to drop.
+		// Only a removed directory lacks its dots. The kernel would cache an empty listing without a page to drop.
+		return status.NotExist
 	}
 	d.c.meta.Tables.NoteListed(d.f)
 	listings := &d.c.meta.KernelListings

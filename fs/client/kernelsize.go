@@ -9,11 +9,12 @@ import (
 	"github.com/strakefs/strake/fs/status"
 )
 
-// This file says when the kernel's size of an open file can be trusted. It can while no other client may change the size, once the kernel is known to
-// have had the right one: from then on every change passes through the kernel. Otherwise the size is shared, and package coherence guards it.
+// This file says when the kernel's size of an open file can be trusted. It can while no other client may change the
+// size, once the kernel is known to have had the right one: from then on every change passes through the kernel.
+// Otherwise the size is shared, and package coherence guards it.
 
-// SharedSize reports whether a file is open and the kernel's size of it cannot be trusted. pagedWriter says that the file has been open for writes through
-// the kernel's page cache.
+// SharedSize reports whether a file is open and the kernel's size of it cannot be trusted. pagedWriter says that the
+// file has been open for writes through the kernel's page cache.
 func (c *Client) SharedSize(f fid.FID) (shared, pagedWriter bool) {
 	in := c.find(f.Ino())
 	if in == nil {
@@ -32,7 +33,8 @@ func (h *Handle) SharedSize() bool {
 	return !h.in.trustedLocked()
 }
 
-// Reachable reports whether the MDT and an OST of each stripe answer, so that the file's size can be learned without a long wait.
+// Reachable reports whether the MDT and an OST of each stripe reply, so that the file's size can be learned without a
+// long wait.
 func (h *Handle) Reachable() bool {
 	return h.in.mdt.Connected() && h.in.file.Reachable()
 }
@@ -83,12 +85,13 @@ func (c *Client) Resized(f fid.FID) {
 // TakeResized reports whether Resized was called for the handle's file since the last call.
 func (h *Handle) TakeResized() bool { return h.in.resized.Load() && h.in.resized.Swap(false) }
 
-// hearAtOpen trusts the size of a file that no other handle has open: set says that the kernel sets the size at this open.
+// hearAtOpen trusts the size of a file that no other handle has open: set says that the kernel sets the size at this
+// open.
 func (in *inode) hearAtOpen(set bool) {
-	told := set || in.c.meta.KernelHasSize(in.fid)
+	cached := set || in.c.meta.KernelHasSize(in.fid)
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if told && in.handles == 1 {
+	if cached && in.handles == 1 {
 		in.size.kernelAgrees(in.file.Losses())
 	}
 }
@@ -108,7 +111,9 @@ func (c *Client) Size(ctx context.Context, f fid.FID) (uint64, error) {
 	}
 	defer c.put(in)
 	in.mu.Lock()
-	file, known, a := in.file, in.knowsLocked(), in.last
+	file := in.file
+	known := in.knowsLocked()
+	a := in.last
 	in.mu.Unlock()
 	switch {
 	case file == nil:
@@ -132,8 +137,8 @@ func (h *Handle) Sole() bool {
 	return h.in.handles == 1
 }
 
-// ShowGrowthOfReads calls show, which gives the kernel the file's size and reports whether it has, unless all bytes that were read so far are
-// older than the size that it has shown last.
+// ShowGrowthOfReads calls show, which gives the kernel the file's size and reports whether it has, unless all bytes
+// that were read so far are older than the size that it has shown last.
 func (h *Handle) ShowGrowthOfReads(show func() bool) {
 	file := h.in.file
 	if !file.ReadsHaveNews() {

@@ -12,25 +12,27 @@ import (
 
 // This file opens directories and small files for reading without a request (docs/design-locks.md, "Local opens").
 
-// pagesInDoubt is for how long opens do not count on the kernel's pages, after it has proved to have dropped those of one file. An open that
-// asks the MDT gets the bytes in one request, often with those of the next files; a local one then takes two.
-const pagesInDoubt = 10 * time.Second
+// distrustPagesFor is for how long opens do not count on the kernel's pages, after it has proved to have dropped those
+// of one file. An open that asks the MDT gets the bytes in one request, often with those of the next files; a local one
+// then takes two.
+const distrustPagesFor = 10 * time.Second
 
-// mayOpenLocally is false if the mount may have been evicted, or if write-back holds the inode: deferred changes register no open.
+// mayOpenLocally is false if the mount may have been evicted, or if write-back holds the inode: deferred changes
+// register no open.
 func (c *Client) mayOpenLocally(f fid.FID) bool { return c.leased() && !c.deferrer().Holds(f) }
 
 // leased reports whether the MDT is certain not to have evicted the mount.
 func (c *Client) leased() bool { return c.opts.Leased == nil || c.opts.Leased() }
 
-// openFileLocally fills e as the MDT would, and reports whether it can. It leaves to the MDT a file whose bytes are not cached, since the reply
-// brings them, and a file with objects, whose capabilities come with the reply.
+// openFileLocally fills e as the MDT would, and reports whether it can. It leaves to the MDT a file whose bytes are not
+// cached, since the reply brings them, and a file with objects, whose capabilities come with the reply.
 func (c *Client) openFileLocally(ctx context.Context, by *metacache.Opener, f fid.FID, e *mdc.Entry, head *dom.Object) bool {
 	if !c.mayOpenLocally(f) || !head.Covered() {
 		return false
 	}
 	_, hasBytes := c.heads.Cached(f)
 	opened := c.meta.Opens.OpenFileLocally(ctx, by, f, e, func(encoded []byte, hasPages bool) bool {
-		if !hasBytes && (!hasPages || c.doubtsPages(f)) {
+		if !hasBytes && (!hasPages || c.distrustsPages(f)) {
 			return false
 		}
 		return c.isObjectless(encoded)
@@ -41,8 +43,8 @@ func (c *Client) openFileLocally(ctx context.Context, by *metacache.Opener, f fi
 	return opened
 }
 
-func (c *Client) doubtsPages(f fid.FID) bool {
-	return c.mdts.Of(f).MDC.LocalOpenMissedWithin(pagesInDoubt)
+func (c *Client) distrustsPages(f fid.FID) bool {
+	return c.mdts.Of(f).MDC.LocalOpenMissedWithin(distrustPagesFor)
 }
 
 func (c *Client) isObjectless(encodedLayout []byte) bool {

@@ -3,13 +3,15 @@ package client
 import "sync/atomic"
 
 const (
-	// lookupsPerOpen is how many lookups may bring bytes for each open that needs some, and lookupsInAdvance how many in a row.
+	// lookupsPerOpen is how many lookups may bring bytes for each open that needs some, and lookupsInAdvance how many
+	// in a row.
 	lookupsPerOpen   = 2
 	lookupsInAdvance = 8
 )
 
-// lookupData decides whether lookups ask for the bytes of small files, which makes their opens local. FUSE does not tell whether an open will
-// follow a lookup, so it goes by the last ones. The zero value asks for none. Safe for concurrent use: a lost update costs only a request.
+// lookupData decides whether lookups ask for the bytes of small files, which makes their opens local. FUSE does not
+// tell whether an open will follow a lookup, so it goes by the last ones. The zero value asks for none. Safe for
+// concurrent use: a lost update costs only a request.
 type lookupData struct{ credit atomic.Int32 }
 
 func (d *lookupData) isWanted() bool { return d.credit.Load() > 0 }

@@ -14,7 +14,8 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
-// stagedMax bounds the changes of mirrors that wait for their second call. Beyond it the oldest is dropped, whose process has probably died.
+// stagedMax bounds the changes of mirrors that wait for their second call. Beyond it the oldest is dropped, whose
+// process has probably died.
 const stagedMax = 256
 
 // stagedKey joins the two calls of a change: see virtual.Mirror.
@@ -73,8 +74,11 @@ func (s *stagedChanges) take(key stagedKey) (change stagedChange, ok bool) {
 	return change, i >= 0
 }
 
-// mirrorStep appends a virtual.MirrorResult. A refusal is part of the result, because an errno would lose the MDT's reason.
-func (c *Client) mirrorStep(ctx context.Context, who *mdc.Caller, f fid.FID, q virtual.MirrorQuery, dst []byte) ([]byte, error) {
+// mirrorStep appends a virtual.MirrorResult. A refusal is part of the result, because an errno would lose the MDT's
+// reason.
+func (c *Client) mirrorStep(
+	ctx context.Context, who *mdc.Caller, f fid.FID, q virtual.MirrorQuery, dst []byte,
+) ([]byte, error) {
 	if c.opts.readOnly(f) && q.Verb != virtual.MirrorVerify && q.Verb != virtual.MirrorRead {
 		return dst, status.ReadOnly
 	}
@@ -84,21 +88,28 @@ func (c *Client) mirrorStep(ctx context.Context, who *mdc.Caller, f fid.FID, q v
 	}
 	switch q.Verb {
 	case virtual.MirrorRepair:
-		request.Verb, request.Cursor = wirepb.MirrorRequest_REPAIR, q.Cursor
+		request.Verb = wirepb.MirrorRequest_REPAIR
+		request.Cursor = q.Cursor
 	case virtual.MirrorRead:
-		request.Verb, request.Cursor = wirepb.MirrorRequest_READ, q.Cursor
+		request.Verb = wirepb.MirrorRequest_READ
+		request.Cursor = q.Cursor
 	case virtual.MirrorResync:
-		request.Verb, request.Cursor = wirepb.MirrorRequest_RESYNC, q.Cursor
+		request.Verb = wirepb.MirrorRequest_RESYNC
+		request.Cursor = q.Cursor
 	case virtual.MirrorVerify:
-		request.Verb, request.Cursor = wirepb.MirrorRequest_VERIFY, q.Cursor
+		request.Verb = wirepb.MirrorRequest_VERIFY
+		request.Cursor = q.Cursor
 	default:
 		change, ok := c.staged.take(stagedKey{f, who.UID, string(q.Cursor)})
 		if !ok || change.trash != nil {
 			return dst, status.Again
 		}
-		request.Verb, request.Layout = wirepb.MirrorRequest_SET, change.layout
+		request.Verb = wirepb.MirrorRequest_SET
+		request.Layout = change.layout
 		if into := change.into; !into.IsZero() {
-			request.Verb, request.OtherSeq, request.OtherOid = wirepb.MirrorRequest_SPLIT, uint64(into.Seq), into.OID
+			request.Verb = wirepb.MirrorRequest_SPLIT
+			request.OtherSeq = uint64(into.Seq)
+			request.OtherOid = into.OID
 			defer c.relaid(into) // It gets a size.
 		}
 	}
@@ -118,17 +129,21 @@ func (c *Client) mirrorStep(ctx context.Context, who *mdc.Caller, f fid.FID, q v
 }
 
 func mirrorResult(reply *wirepb.MirrorReply) virtual.MirrorResult {
-	r := virtual.MirrorResult{Cursor: reply.Cursor, BytesDone: reply.BytesDone, BytesLeft: reply.BytesLeft, Problem: string(reply.Problem)}
+	r := virtual.MirrorResult{
+		Cursor: reply.Cursor, BytesDone: reply.BytesDone, BytesLeft: reply.BytesLeft, Problem: string(reply.Problem),
+	}
 	r.Data = reply.Data
 	for _, d := range reply.Differences[:min(len(reply.Differences), virtual.MirrorDifferencesMax)] {
 		r.Differences = append(r.Differences, virtual.MirrorDifference{
-			Mirror: d.Mirror, Primary: d.PrimaryMirror, OST: d.Ost, Start: d.Start, End: d.End, Damaged: d.Damaged, Coded: d.Coded, Parity: d.Parity,
+			Mirror: d.Mirror, Primary: d.PrimaryMirror, OST: d.Ost, Start: d.Start, End: d.End, Damaged: d.Damaged,
+			Coded: d.Coded, Parity: d.Parity,
 		})
 	}
 	return r
 }
 
-// keepMirrors gives a template the mirrors that an inode has now, so that cp -a does not take away those that the copy has inherited.
+// keepMirrors gives a template the mirrors that an inode has now, so that cp -a does not take away those that the copy
+// has inherited.
 func (c *Client) keepMirrors(ctx context.Context, who *mdc.Caller, f fid.FID, template *layout.Layout) error {
 	var now layout.Layout
 	if err := c.decodeLayout(ctx, who, f, &now); err != nil || !now.Mirrored() {

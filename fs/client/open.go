@@ -29,7 +29,7 @@ func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening
 	e := c.entry()
 	defer c.putEntry(e)
 	// The inode is held before the MDT is asked: what is written and reported meanwhile through another handle would make
-	// the size in the answer an old one.
+	// the size in the reply an old one.
 	in := c.get(f)
 	o.epoch = in.mdt.Epoch()
 	by := c.meta.Opens.Opener(who, f, flags)
@@ -115,7 +115,9 @@ type opening struct {
 }
 
 // Create makes a regular file and opens it; one that exists is opened unless flags hold O_EXCL.
-func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, entry string, what *mdc.Creation, a *attr.Attr) (*Handle, error) {
+func (c *Client) Create(
+	ctx context.Context, who *mdc.Caller, parent fid.FID, entry string, what *mdc.Creation, a *attr.Attr,
+) (*Handle, error) {
 	if c.opts.readOnly(parent) {
 		return nil, status.ReadOnly
 	}
@@ -126,7 +128,8 @@ func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	named := metacache.Entry{Parent: parent, Name: entry}
 	c.meta.WillName(named)
 	defer c.meta.ForgetAbsent(named)
-	k, pk := c.meta.Begin(fid.FID{}, e), c.meta.BeginEntries(parent)
+	k := c.meta.Begin(fid.FID{}, e)
+	pk := c.meta.BeginEntries(parent)
 	k.Writer = writable(what.Flags)
 	e.Want |= ldlm.DOM
 	if err := c.meta.Opens.WithRoom(ctx, func() error { return mdt.MDC.Create(ctx, who, parent, entry, what, e) }); err != nil {
@@ -137,11 +140,15 @@ func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 		c.deferrer().Entered(e.Parent, entry, 1)
 	}
 	c.meta.KeepChange(&k, e, named)
-	o := opening{flags: what.Flags, epoch: epoch, thread: who.PID, job: who.Job, uid: who.UID, gid: who.GID, next: c.meta.NextUse(parent)}
+	o := opening{
+		flags: what.Flags, epoch: epoch, thread: who.PID, job: who.Job, uid: who.UID, gid: who.GID,
+		next: c.meta.NextUse(parent),
+	}
 	in := c.get(e.Attr.FID)
 	in.holdWriter()
 	defer in.endChange()
-	// The request did not name a file that existed, so nothing has kept the mount from stepping down as a writer of that file.
+	// The request did not name a file that existed, so nothing has kept the mount from stepping down as a writer of
+	// that file.
 	if !e.Created && c.stepDowns.Load() != stepDowns {
 		o.mayBeIdle = true
 		e.OtherWriters = max(e.OtherWriters, wire.WritersIdle)
@@ -156,8 +163,8 @@ func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	return h, err
 }
 
-// opened makes a handle of an answered open, and takes over the reference to the inode. A failure closes the open at the
-// MDT again.
+// opened makes a handle of an open that has its reply, and takes over the reference to the inode. A failure closes the
+// open at the MDT again.
 func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening, a *attr.Attr) (*Handle, error) {
 	flags := o.flags
 	if !e.Attr.IsFile() {

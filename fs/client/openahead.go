@@ -15,19 +15,21 @@ import (
 	"github.com/strakefs/strake/internal/base/handover"
 )
 
-// This file reads ahead across files. When a task that opens files in order meets one that is not cached, one request fetches the locks and
-// first bytes of that file and of the next ones. Those that cannot be opened locally, such as files with objects, get a cached open too.
+// This file reads ahead across files. When a task that opens files in order meets one that is not cached, one request
+// fetches the locks and first bytes of that file and of the next ones. Those that cannot be opened locally, such as
+// files with objects, get a cached open too.
 
 const (
 	// aheadWindowMin is how many files are opened ahead at first. The window doubles with each request.
 	aheadWindowMin = 8
-	// aheadBytesMax bounds the bytes that wait for their files to be opened, unless the limits of the data cache are lower.
+	// aheadBytesMax bounds the bytes that wait for their files to be opened, unless the limits of the data cache are
+	// lower.
 	aheadBytesMax = 16 << 20
 	// aheadFileBytes is the most that is fetched of one file: all that the default layout keeps on the MDT.
 	aheadFileBytes = 64 << 10
 
-	// Credit bounds the waste. A file costs creditPerFile when it is opened ahead, and earns twice that when it is used. An open that has to
-	// ask the MDT earns 1, so that read-ahead is tried again.
+	// Credit bounds the waste. A file costs creditPerFile when it is opened ahead, and earns twice that when it is
+	// used. An open that has to ask the MDT earns 1, so that read-ahead is tried again.
 	creditPerFile = 8
 	creditMax     = 1024 * creditPerFile
 )
@@ -46,11 +48,13 @@ type openAhead struct {
 }
 
 func (a *openAhead) init(c *Client, reg *stats.Registry, at string) {
-	a.c, a.credit = c, creditMax
+	a.c = c
+	a.credit = creditMax
 	a.fetched = reg.Counter(at+"open_ahead_files", "Files that were fetched in batches, ahead of their opens.")
 	a.hits = reg.Counter(at+"open_ahead_hits", "Those of open_ahead_files that an application has opened.")
-	a.medium = prefetcher{life: c.ctx, data: c.data, limits: c.params.limits, background: c.retire.aside}
-	a.medium.started = reg.Counter(at+"open_ahead_ost_files", "Those of open_ahead_files whose data was requested from the OSTs too.")
+	a.medium = prefetcher{lifetime: c.ctx, data: c.data, limits: c.params.limits, background: c.retire.aside}
+	a.medium.started = reg.Counter(at+"open_ahead_ost_files",
+		"Those of open_ahead_files whose data was requested from the OSTs too.")
 }
 
 func (a *openAhead) earn(credit int) {
@@ -77,18 +81,21 @@ func (a *openAhead) step(thread uint32, dir uint64, file metacache.FileKey, coun
 	}
 	medium := a.medium.readsWhole.Load()
 	if medium && dir == w.dir && count <= neighboursMax {
-		w.favourNeighbours(file, func(o metacache.FileOrder) []metacache.FileKey { return a.c.meta.FilesAfter(dir, o, w.last, 1) })
+		w.favourNeighbours(file, func(o metacache.FileOrder) []metacache.FileKey {
+			return a.c.meta.FilesAfter(dir, o, w.last, 1)
+		})
 	}
 	order, window = w.step(dir, file, count)
 	if medium && w.steps[order] >= stepsLeast { // Such a file takes far longer than sorting any directory.
 		window = wire.AheadFilesMax
 	}
-	a.newest, a.credit = *w, min(a.credit+1, creditMax)
+	a.newest = *w
+	a.credit = min(a.credit+1, creditMax)
 	return order, min(window, a.credit/creditPerFile, wire.AheadFilesMax-1)
 }
 
-// allowance is how many files the credit and one request allow.
-func (a *openAhead) allowance() int {
+// batchLimit is how many files the credit and one request allow.
+func (a *openAhead) batchLimit() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return min(a.credit/creditPerFile, wire.AheadFilesMax)
@@ -108,16 +115,19 @@ func (a *openAhead) limit() int64 {
 func (a *openAhead) fetchIfDue(ctx context.Context, who *mdc.Caller, by *metacache.Opener, f fid.FID) {
 	first, ok := a.missing(f, by)
 	if !ok {
-		if q := a.medium.claimContinuation(f); q != nil { // The OSTs would stand idle until the task meets a file that is not cached.
+		// The OSTs would stand idle until the task meets a file that is not cached.
+		if q := a.medium.claimContinuation(f); q != nil {
 			key, dir, _ := a.c.meta.Position(q.last)
-			a.fetchBatch(ctx, who, by, &aheadBatch{dir: dir, after: key, order: q.order, window: a.allowance(), continues: q})
+			a.fetchBatch(ctx, who, by, &aheadBatch{dir: dir, after: key, order: q.order, window: a.batchLimit(), continues: q})
 		}
 		return
 	}
 	key, dir, count := a.c.meta.Position(f)
 	order, window := a.step(who.PID, dir, key, count)
 	if window >= aheadWindowMin && !a.c.meta.LosesNames(fid.FromIno(dir)) && len(a.c.meta.FilesAfter(dir, order, key, 1)) > 0 {
-		a.fetchBatch(ctx, who, by, &aheadBatch{dir: dir, after: key, order: order, window: window, files: []mdc.AheadFile{first}})
+		a.fetchBatch(ctx, who, by, &aheadBatch{
+			dir: dir, after: key, order: order, window: window, files: []mdc.AheadFile{first},
+		})
 	}
 }
 
@@ -158,12 +168,14 @@ func (a *openAhead) fetchBatch(ctx context.Context, who *mdc.Caller, by *metacac
 		return
 	}
 	a.earn(-creditPerFile * len(b.files))
-	caller, done := mdc.Caller{Cred: by.Cred, PID: who.PID, Job: who.Job}, make(chan struct{})
+	caller := mdc.Caller{Cred: by.Cred, PID: who.PID, Job: who.Job}
+	done := make(chan struct{})
 	caller.Uncheck() // The kernel has checked permission for the first file only.
 	go func() {      // The reply brings handles and locks, so somebody has to take it even if the application is killed.
 		defer close(done)
 		medium := a.fetch(&caller, by, b.files)
-		medium = slices.DeleteFunc(medium, func(file *mediumFile) bool { return file.fid == opening }) // The application reads it itself.
+		// The application reads it itself.
+		medium = slices.DeleteFunc(medium, func(file *mediumFile) bool { return file.fid == opening })
 		a.medium.add(b, medium)
 	}()
 	_ = handover.Await(ctx, done)
@@ -181,7 +193,7 @@ func (a *openAhead) missing(f fid.FID, by *metacache.Opener) (file mdc.AheadFile
 	if state.DoMEnd > 0 && !locked {
 		file.Want = ldlm.DOM
 	}
-	if !loaded && !(locked && state.HasPages && !a.c.doubtsPages(f)) {
+	if !loaded && !(locked && state.HasPages && !a.c.distrustsPages(f)) {
 		file.Room = int(min(state.DoMEnd, aheadFileBytes, state.Size))
 	}
 	return file, file.Open || file.Want != 0 || file.Room > 0
@@ -189,7 +201,9 @@ func (a *openAhead) missing(f fid.FID, by *metacache.Opener) (file mdc.AheadFile
 
 // fetch opens files ahead and caches the reply. It returns the medium files among them.
 func (a *openAhead) fetch(who *mdc.Caller, by *metacache.Opener, files []mdc.AheadFile) (medium []*mediumFile) {
-	c, before, limit := a.c, make([]metacache.Request, len(files)), a.limit()
+	c := a.c
+	before := make([]metacache.Request, len(files))
+	limit := a.limit()
 	var wish mdc.Entry
 	for i := range files {
 		before[i] = c.meta.Begin(files[i].FID, &wish)

@@ -6,17 +6,19 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 )
 
-// This file gives a directory's entries positions of 31 bits, for programs whose off_t has 32. The MDT's cookies have 63, and readdir(3) of such a
-// program fails with EOVERFLOW at the first one that does not fit.
+// This file gives a directory's entries positions of 31 bits, for programs whose off_t has 32. The MDT's cookies have
+// 63, and readdir(3) of such a program fails with EOVERFLOW at the first one that does not fit.
 //
-// Cookies are hashes. Entries whose cookies share the upper 29 bits are a bucket, and an entry's position, from which a listing goes on behind it, is
+// Cookies are hashes. Entries whose cookies share the upper 29 bits are a bucket, and an entry's position, from which a
+// listing goes on behind it, is
 //
 //	bits 30..2  bucket; 0 has the dots alone, and bucket 1 takes in what would else be there
 //	bits  1..0  3 behind the bucket's last entry; else 0, 1 or 2 behind its first, second or third
 //
-// Nearly every position is one behind a bucket, which means the same to every handle whatever happens to the directory. A position inside a bucket is
-// exact on the handle that gave it out, and on another one as long as that bucket has not changed. The fourth entry of a bucket that has more keeps its
-// cookie: a 32-bit program then gets EOVERFLOW rather than a listing with a gap.
+// Nearly every position is one behind a bucket, which means the same to every handle whatever happens to the directory.
+// A position inside a bucket is exact on the handle that gave it out, and on another one as long as that bucket has not
+// changed. The fourth entry of a bucket that has more keeps its cookie: a 32-bit program then gets EOVERFLOW rather
+// than a listing with a gap.
 
 const (
 	bucketShift  = 34
@@ -41,7 +43,8 @@ func bucketEnd(bucket uint64) uint64 {
 	return (bucket+1)<<bucketShift - 1
 }
 
-// place is a point in a listing: behind the entry with a cookie, which is the count-th of its bucket. count is 0 behind a bucket's last entry.
+// place is a point in a listing: behind the entry with a cookie, which is the count-th of its bucket. count is 0 behind
+// a bucket's last entry.
 type place struct {
 	cookie uint64
 	count  uint64
@@ -56,7 +59,8 @@ type positions struct {
 	inside map[uint64]place
 }
 
-// pass returns the position and the place behind the entry with a cookie. next is the cookie of the entry that follows, 0 for none.
+// pass returns the position and the place behind the entry with a cookie. next is the cookie of the entry that follows,
+// 0 for none.
 func (p *positions) pass(cookie, next uint64) (uint64, place) {
 	bucket := bucketOf(cookie)
 	switch {
@@ -77,7 +81,8 @@ func (p *positions) pass(cookie, next uint64) (uint64, place) {
 
 // note remembers a position that was given out.
 func (p *positions) note(position uint64, at place) {
-	p.last, p.at = position, at
+	p.last = position
+	p.at = at
 	if at.count == 0 {
 		return
 	}
@@ -87,13 +92,15 @@ func (p *positions) note(position uint64, at place) {
 	p.inside[position] = at
 }
 
-// Wide reports whether the handle is read with Read and not with ReadNarrow. The two number entries differently, so the first call decides for all.
+// Wide reports whether the handle is read with Read and not with ReadNarrow. The two number entries differently, so the
+// first call decides for all.
 func (d *Dir) Wide(decide func() bool) bool {
 	d.width.Do(func() { d.wide = decide() })
 	return d.wide
 }
 
-// ReadNarrow is Read with positions of 31 bits in place of cookies: position is 0, or what fn was given as the Cookie of an entry of this directory.
+// ReadNarrow is Read with positions of 31 bits in place of cookies: position is 0, or what fn was given as the Cookie
+// of an entry of this directory.
 func (d *Dir) ReadNarrow(ctx context.Context, position uint64, plus bool, fn func(e *mdc.Dirent, whole bool) bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -103,15 +110,18 @@ func (d *Dir) ReadNarrow(ctx context.Context, position uint64, plus bool, fn fun
 		if err != nil {
 			return err
 		}
-		p.last, p.at = position, at
+		p.last = position
+		p.at = at
 	}
 	for start, retry := p.at.cookie, true; retry; {
 		retry = false
 		err := d.readLocked(ctx, start, plus, func(e *mdc.Dirent, whole bool) bool {
 			next, known := d.peek()
 			if !known && !d.first {
-				// An entry's position depends on its successor, so the last one of a page is fetched again with the next page.
-				d.pending, retry = false, p.at.cookie == start
+				// An entry's position depends on its successor, so the last one of a page is fetched again with the
+				// next page.
+				d.pending = false
+				retry = p.at.cookie == start
 				return false
 			}
 			if !known {
@@ -134,7 +144,8 @@ func (d *Dir) ReadNarrow(ctx context.Context, position uint64, plus bool, fn fun
 	return nil
 }
 
-// peek returns the cookie of the entry behind d.ent, 0 at the directory's end, and whether the page tells. Precondition: d.mu is held.
+// peek returns the cookie of the entry behind d.ent, 0 at the directory's end, and whether the page tells.
+// Precondition: d.mu is held.
 func (d *Dir) peek() (cookie uint64, known bool) {
 	if len(d.next) == 0 {
 		return 0, d.eof
@@ -159,8 +170,8 @@ func (d *Dir) placeOf(ctx context.Context, position uint64) (place, error) {
 	case passed > behindBucket:
 		return place{cookie: bucketEnd(bucket)}, nil
 	}
-	// Another handle has given it out, when more entries than passed were in the bucket. If there are no more now, some are gone, and nobody knows
-	// which: then the listing repeats the bucket rather than leave an entry out.
+	// Another handle has given it out, when more entries than passed were in the bucket. If there are no more now, some
+	// are gone, and nobody knows which: then the listing repeats the bucket rather than leave an entry out.
 	start := place{cookie: bucketEnd(bucket - 1)}
 	at, count := start, uint64(0)
 	err := d.readLocked(ctx, start.cookie, false, func(e *mdc.Dirent, _ bool) bool {

@@ -17,8 +17,9 @@ func (c *Client) TargetAway() bool {
 	return slices.ContainsFunc(c.data.All(), func(o *osc.OSC) bool { return o.Health() != osc.Healthy })
 }
 
-// writeMapped writes pages of a shared mapping. A task that exits, unmaps or closes waits in the kernel for this reply, and no signal ends that
-// wait. So the caller ends ctx when a target is away, and the write then goes on in the background with a copy of the pages.
+// writeMapped writes pages of a shared mapping. A task that exits, unmaps or closes waits in the kernel for this reply,
+// and no signal ends that wait. So the caller ends ctx when a target is away, and the write then goes on in the
+// background with a copy of the pages.
 func (h *Handle) writeMapped(ctx context.Context, w *Write) (n int, err error) {
 	e := extent.Extent{Start: w.Offset, End: w.Offset}
 	for _, b := range w.Data {
@@ -41,7 +42,8 @@ func (h *Handle) writeMapped(ctx context.Context, w *Write) (n int, err error) {
 	return h.writeNow(h.c.ctx, w)
 }
 
-// postpone starts a mapped write in the background, unless the mount has too many. Its failure is a delayed error of the file.
+// postpone starts a mapped write in the background, unless the mount has too many. Its failure is a delayed error of
+// the file.
 func (h *Handle) postpone(w *Write, e extent.Extent) bool {
 	copied := *w
 	copied.Data = [][]byte{slices.Concat(w.Data...)}

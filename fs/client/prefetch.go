@@ -15,8 +15,9 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 )
 
-// This file reads medium files ahead from their OSTs: those that have outgrown the MDT, and fit into max_read_ahead_per_file_mb. One such file
-// keeps one OST busy, so only several at once use all links. The files are those that openahead.go has opened ahead.
+// This file reads medium files ahead from their OSTs: those that have outgrown the MDT, and fit into
+// max_read_ahead_per_file_mb. One such file keeps one OST busy, so only several at once use all links. The files are
+// those that openahead.go has opened ahead.
 
 const (
 	// prefetchQueuesMax bounds the batches that are followed at once. One more ends the oldest.
@@ -49,14 +50,14 @@ type prefetchQueue struct {
 
 // prefetcher is a mount's read-ahead of medium files. Safe for concurrent use.
 type prefetcher struct {
-	life   context.Context
-	data   *lov.Set
-	limits func() lov.ReadAhead
+	lifetime context.Context
+	data     *lov.Set
+	limits   func() lov.ReadAhead
 	// background runs a function that the mount waits for at its end.
 	background func(func())
 	started    *stats.Counter
-	// readsWhole says that the last medium file to be closed was read from the OSTs for the most part. A program that looks only
-	// at the beginning of each file gets no read-ahead.
+	// readsWhole says that the last medium file to be closed was read from the OSTs for the most part. A program that
+	// looks only at the beginning of each file gets no read-ahead.
 	readsWhole atomic.Bool
 	// count is len(queues), so that an open needs no lock to find nothing.
 	count atomic.Int32
@@ -108,8 +109,9 @@ func (p *prefetcher) add(b *aheadBatch, files []*mediumFile) {
 	p.advanceLocked(q)
 }
 
-// claimContinuation returns the queue that has f if no file there is left to start, so that the caller asks for the next batch. It does so once
-// for each batch. The queue's order and last stay as they are until the next batch is added.
+// claimContinuation returns the queue that has f if no file there is left to start, so that the caller asks for the
+// next batch. It does so once for each batch. The queue's order and last stay as they are until the next batch is
+// added.
 func (p *prefetcher) claimContinuation(f fid.FID) *prefetchQueue {
 	if p.count.Load() == 0 {
 		return nil
@@ -153,9 +155,12 @@ func (p *prefetcher) opened(f fid.FID) {
 	}
 }
 
-// advanceLocked starts as many files of a queue as fit into its part of the limit. It leaves a quarter to the files that are being read.
+// advanceLocked starts as many files of a queue as fit into its part of the limit. It leaves a quarter to the files
+// that are being read.
 func (p *prefetcher) advanceLocked(q *prefetchQueue) {
-	p.queues = slices.DeleteFunc(p.queues, func(other *prefetchQueue) bool { return len(other.files) == 0 || time.Since(other.used) > prefetchIdle })
+	p.queues = slices.DeleteFunc(p.queues, func(other *prefetchQueue) bool {
+		return len(other.files) == 0 || time.Since(other.used) > prefetchIdle
+	})
 	p.count.Store(int32(len(p.queues)))
 	if len(q.files) == 0 || !p.readsWhole.Load() {
 		return
@@ -181,7 +186,7 @@ func (p *prefetcher) fetch(file *mediumFile) {
 	}
 	p.started.Inc()
 	data.Permits().Take(file.capabilities)
-	ctx, cancel := context.WithTimeout(p.life, prefetchIdle)
+	ctx, cancel := context.WithTimeout(p.lifetime, prefetchIdle)
 	defer cancel()
 	data.Prefetch(ctx, uint64(file.size), func() bool { return !file.passed.Load() })
 }

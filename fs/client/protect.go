@@ -9,10 +9,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file holds the flags immutable and append-only against handles that are open. The MDT checks them at an open and for every change that it makes
-// itself, but data does not pass through it, and the kernel knows no flags of a FUSE inode.
+// This file holds the flags immutable and append-only against handles that are open. The MDT checks them at an open and
+// for every change that it makes itself, but data does not pass through it, and the kernel knows no flags of a FUSE
+// inode.
 
-// flags returns a file's present flags. They are cached under the PERM lock, which whoever changes them calls back; without it the MDT is asked.
+// flags returns a file's present flags. They are cached under the PERM lock, which whoever changes them calls back;
+// without it the MDT is asked.
 func (c *Client) flags(ctx context.Context, in *inode) (attr.Flags, error) {
 	flags, cached := in.lastFlags()
 	if cached {
@@ -25,18 +27,18 @@ func (c *Client) flags(ctx context.Context, in *inode) (attr.Flags, error) {
 	return a.Flags, nil
 }
 
-// lastFlags returns the flags that the MDT told last, and whether a lock still covers them.
+// lastFlags returns the flags that the MDT sent last, and whether a lock still covers them.
 func (in *inode) lastFlags() (flags attr.Flags, cached bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.last.Flags, in.caps == capsNone
 }
 
-// mappedFlagsWait is how long a mapped write waits for an MDT that is connected but does not answer.
+// mappedFlagsWait is how long a mapped write waits for an MDT that is connected but does not reply.
 const mappedFlagsWait = time.Second
 
-// mappedFlags is flags for a mapped write, and falls back on the last known ones. The kernel sends mapped pages only once, and the return of an OST's
-// lock may wait for them: that must not depend on the MDT.
+// mappedFlags is flags for a mapped write, and falls back on the last known ones. The kernel sends mapped pages only
+// once, and the return of an OST's lock may wait for them: that must not depend on the MDT.
 func (c *Client) mappedFlags(ctx context.Context, in *inode) attr.Flags {
 	flags, cached := in.lastFlags()
 	if cached || !in.mdt.Connected() {
@@ -69,10 +71,12 @@ func (h *Handle) mayWrite(ctx context.Context, w *Write) error {
 	return status.Perm
 }
 
-// mayAllocate refuses a mode of fallocate(2) that the file's flags forbid. An append-only file may only have space reserved.
+// mayAllocate refuses a mode of fallocate(2) that the file's flags forbid. An append-only file may only have space
+// reserved.
 func (h *Handle) mayAllocate(ctx context.Context, mode uint32) error {
 	flags, err := h.c.flags(ctx, h.in)
-	if err == nil && (flags&attr.FlagImmutable != 0 || flags&attr.FlagAppend != 0 && mode&^unix.FALLOC_FL_KEEP_SIZE != 0) {
+	breaksAppendOnly := flags&attr.FlagAppend != 0 && mode&^unix.FALLOC_FL_KEEP_SIZE != 0
+	if err == nil && (flags&attr.FlagImmutable != 0 || breaksAppendOnly) {
 		return status.Perm
 	}
 	return err
@@ -81,7 +85,8 @@ func (h *Handle) mayAllocate(ctx context.Context, mode uint32) error {
 // mayCopyTo refuses a copy into an immutable file, also one of no bytes, before it clears any set-id bit.
 func (h *Handle) mayCopyTo(ctx context.Context) error { return h.mayAllocate(ctx, 0) }
 
-// flushMapped writes this mount's mapped pages of a file back before it gets a flag that would refuse them. The MDT makes other mounts do the same.
+// flushMapped writes this mount's mapped pages of a file back before it gets a flag that would refuse them. The MDT
+// makes other mounts do the same.
 func (c *Client) flushMapped(in *inode, s *Setting) {
 	if in == nil || !s.Valid.Has(attr.ValidFlags) || s.Attr.Flags&attr.FlagsProtecting == 0 {
 		return

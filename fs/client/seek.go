@@ -48,8 +48,9 @@ func (h *Handle) seekAtTargets(ctx context.Context, off uint64, hole bool) (uint
 // tarBlockBytes is the unit of the data ranges in a tar archive.
 const tarBlockBytes = 512
 
-// endOfUnreadable is the reply to SEEK_HOLE in unreadable data. GNU tar takes one range over the whole file for a file system
-// without SEEK_HOLE, and then searches by reads, whose error it takes for the end of the file. So there is a hole of no length.
+// endOfUnreadable is the reply to SEEK_HOLE in unreadable data. GNU tar takes one range over the whole file for a file
+// system without SEEK_HOLE, and then searches by reads, whose error it takes for the end of the file. So there is a
+// hole of no length.
 func endOfUnreadable(off, size uint64) uint64 {
 	if off == 0 && size > tarBlockBytes {
 		return (size - 1) / tarBlockBytes * tarBlockBytes

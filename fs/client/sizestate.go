@@ -20,7 +20,8 @@ const (
 // relearnEvery bounds how often the MDT is asked for the lock on a shared size.
 const relearnEvery = time.Second
 
-// fileSize is what a mount knows about the size of a file in use. Its methods take the file's lov.File.Losses. It is guarded by inode.mu.
+// fileSize is what a mount knows about the size of a file in use. Its methods take the file's lov.File.Losses. It is
+// guarded by inode.mu.
 type fileSize struct {
 	state sizeState
 	// losses is how often the file had lost data when the size was learned. A further loss may have made it shorter.

@@ -15,7 +15,9 @@ import (
 func (o *Options) readOnly(f fid.FID) bool { return o.ReadOnly || f.IsAlias() }
 
 // snapshotDiff appends a snapshots.DiffResult for the query that ends the name of a virtual.SnapshotDiff.
-func (a *adminQueries) snapshotDiff(ctx context.Context, who *mdc.Caller, dir fid.FID, text string, dst []byte) ([]byte, error) {
+func (a *adminQueries) snapshotDiff(
+	ctx context.Context, who *mdc.Caller, dir fid.FID, text string, dst []byte,
+) ([]byte, error) {
 	q, ok := snapshots.ParseDiffQuery(text)
 	if !ok {
 		return dst, status.Invalid

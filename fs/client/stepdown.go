@@ -17,7 +17,8 @@ import (
 
 // This file makes a writer that does not write cost other clients nothing (docs/design-locks.md, "Idle writers").
 //
-// Invariant: the size of a file changes only between beginChange and endChange, and the mount does not step down in between.
+// Invariant: the size of a file changes only between beginChange and endChange, and the mount does not step down in
+// between.
 
 // ServeStepDown serves the MDT's callback wire.OpStepDown. It does not wait.
 func (c *Client) ServeStepDown(call *rpc.Call) error {
@@ -57,8 +58,8 @@ func (in *inode) holdWriter() (idle bool) {
 	return in.writer.state == writerIdle
 }
 
-// beginChange comes before a call that may change the file's size. Unless it fails, endChange must follow. It may wait for other clients, so the
-// caller has no lock pinned. e is a reply whose lock is unpinned for that, or nil.
+// beginChange comes before a call that may change the file's size. Unless it fails, endChange must follow. It may wait
+// for other clients, so the caller has no lock pinned. e is a reply whose lock is unpinned for that, or nil.
 func (in *inode) beginChange(ctx context.Context, e *mdc.Entry) error {
 	idle := in.holdWriter()
 	if err := in.awaitHandOver(ctx); err != nil {
@@ -99,8 +100,9 @@ func (in *inode) resume(ctx context.Context, e *mdc.Entry) error {
 	return nil
 }
 
-// noteClose notes a close(2) that has written the file back. stored says that mapped pages were among the data. Their write-back sends
-// no RESUME, since the recall of an OST's lock may be waiting for it, so other clients may still have the old mtime.
+// noteClose notes a close(2) that has written the file back. stored says that mapped pages were among the data. Their
+// write-back sends no RESUME, since the recall of an OST's lock may be waiting for it, so other clients may still have
+// the old mtime.
 func (in *inode) noteClose(ctx context.Context, stored bool) error {
 	if stored {
 		if err := in.resume(ctx, nil); err != nil {

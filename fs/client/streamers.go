@@ -6,10 +6,12 @@ import (
 	"syscall"
 )
 
-// This file learns which programs write streams. FUSE decides at the open whether a file's writes pass the page cache, when their sizes
-// are not known yet (fuse_file_write_iter in Linux). So a program's first stream goes through the cache, and its later files go past it.
+// This file learns which programs write streams. FUSE decides at the open whether a file's writes pass the page cache,
+// when their sizes are not known yet (fuse_file_write_iter in Linux). So a program's first stream goes through the
+// cache, and its later files go past it.
 
-// program is a hash of a program's name and of the access mode with which it opens files. Its low bits are 0, and so is an unknown one.
+// program is a hash of a program's name and of the access mode with which it opens files. Its low bits are 0, and so is
+// an unknown one.
 type program uint32
 
 // habit is what is known of a program. It lies in the low bits of a slot.
@@ -19,7 +21,8 @@ const (
 	habitUnknown habit = iota
 	// habitStreams: the last file that it has written beyond the DoM component was a stream.
 	habitStreams
-	// habitReads: it has read through a handle that was opened for a stream. That is for good, since cached reads cannot be seen.
+	// habitReads: it has read through a handle that was opened for a stream. That is for good, since cached reads
+	// cannot be seen.
 	habitReads
 	habitBits = 2
 )
@@ -69,7 +72,8 @@ func (s *streamers) learn(p program, h habit) {
 	}
 }
 
-// ExpectsStream reports whether a thread is likely to write a stream into an empty file that it opens with these flags of open(2).
+// ExpectsStream reports whether a thread is likely to write a stream into an empty file that it opens with these flags
+// of open(2).
 func (c *Client) ExpectsStream(thread, flags uint32) bool {
 	s := &c.streamers
 	return writable(flags) && s.any.Load() && s.has(s.programOf(processesOf(c.kernel.Load()), thread, flags), habitStreams)
@@ -83,7 +87,8 @@ func (h *Handle) noteProgram() program {
 	return program(h.program.Load())
 }
 
-// teachHabit follows a read or a close. Files that stay on the MDT tell nothing: jobs write such files beside their streams.
+// teachHabit follows a read or a close. Files that stay on the MDT tell nothing: jobs write such files beside their
+// streams.
 func (h *Handle) teachHabit() {
 	switch p, file := program(h.program.Load()), h.in.file; {
 	case p == 0:

@@ -31,8 +31,8 @@ type Opens struct {
 	Dirs  map[uint64]*Dir
 }
 
-// Flush has the kernel drop the pages that no lock's recall is sure to drop, and brings all that was written to the servers' disks.
-// A loss is left for the applications to hear of.
+// Flush has the kernel drop the pages that no lock's recall is sure to drop, and brings all that was written to the
+// servers' disks. A loss is left for the applications to learn of.
 func (t Takeover) Flush(ctx context.Context) error {
 	c := t.Client
 	var drops errgroup.Group
@@ -52,11 +52,15 @@ func (t Takeover) Flush(ctx context.Context) error {
 	return syncer{c}.commitAll(ctx)
 }
 
-// Export describes the opens, and leaves out those that an eviction has made useless. Precondition: the client is settled, and is not used again.
+// Export describes the opens, and leaves out those that an eviction has made useless. Precondition: the client is
+// settled, and is not used again.
 func (t Takeover) Export(opens Opens) takeover.Opens {
 	c := t.Client
 	losses := syncer{c}.losses()
-	state := takeover.Opens{Dirs: map[uint64]takeover.Dir{}, SyncFails: c.syncedLosses.Load() < losses, SyncfsFails: c.syncfsLosses.Load() < losses}
+	state := takeover.Opens{
+		Dirs: map[uint64]takeover.Dir{}, SyncFails: c.syncedLosses.Load() < losses,
+		SyncfsFails: c.syncfsLosses.Load() < losses,
+	}
 	index := map[*inode]int{}
 	for fh, h := range opens.Files {
 		if h.standing() != nil {
@@ -80,7 +84,8 @@ func (in *inode) export() takeover.File {
 	f := takeover.File{
 		FID: in.fid, Handles: map[uint64]takeover.Handle{}, Writer: in.writer.counted(), Mappable: in.mappable, Paged: in.paged,
 		Followed: in.followed.Load(),
-		Gone:     in.gone, Unnamed: in.unnamed, Lost: in.closing.lost, Ticket: in.writer.ticket, SetattrGen: in.times.gen, Flocks: in.flocks.export(),
+		Gone:     in.gone, Unnamed: in.unnamed, Lost: in.closing.lost, Ticket: in.writer.ticket,
+		SetattrGen: in.times.gen, Flocks: in.flocks.export(),
 		HasMtime: in.times.mtime.moved, HasAtime: in.times.atime.moved, Mtime: in.times.mtime.Time, Atime: in.times.atime.Time,
 		ReportedAtime: in.times.reportedAtime,
 		Failure:       takeover.FailureOf(in.file.LastFailure().Err), Untaken: in.file.TakeError() != nil,
@@ -123,8 +128,9 @@ func (d *Dir) export() takeover.Dir {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	state := takeover.Dir{
-		ID: d.handle, Opened: d.opened, Cred: d.who.Cred, Thread: d.who.PID, Job: d.who.Job, Atime: uint8(d.atime), Accessed: d.accessed.Load(),
-		Listed: true, Wide: d.wide, Last: d.positions.last,
+		ID: d.handle, Opened: d.opened, Cred: d.who.Cred, Thread: d.who.PID, Job: d.who.Job, Atime: uint8(d.atime),
+		Accessed: d.accessed.Load(),
+		Listed:   true, Wide: d.wide, Last: d.positions.last,
 	}
 	d.width.Do(func() { state.Listed = false })
 	state.Positions = map[uint64]takeover.Position{state.Last: {Cookie: d.positions.at.cookie, Count: d.positions.at.count}}
@@ -134,7 +140,8 @@ func (d *Dir) export() takeover.Dir {
 	return state
 }
 
-// Inherit enters a predecessor's opens, so that a recovery of the MDT finds its writers. It sends no request: Attach must follow the connect.
+// Inherit enters a predecessor's opens, so that a recovery of the MDT finds its writers. It sends no request: Attach
+// must follow the connect.
 func (t Takeover) Inherit(state takeover.Opens) Opens {
 	c := t.Client
 	opens := Opens{Files: map[uint64]*Handle{}, Dirs: map[uint64]*Dir{}}
@@ -158,7 +165,8 @@ func (t Takeover) inheritFile(f *takeover.File) map[uint64]*Handle {
 	for _, h := range f.Handles {
 		users[h.ID]++
 	}
-	handles, shared := map[uint64]*Handle{}, map[uint64]*metacache.Open{}
+	handles := map[uint64]*Handle{}
+	shared := map[uint64]*metacache.Open{}
 	var in *inode
 	for fh, h := range f.Handles {
 		in = t.Client.get(f.FID)
@@ -171,18 +179,23 @@ func (t Takeover) inheritFile(f *takeover.File) map[uint64]*Handle {
 	in.followed.Store(f.Followed)
 	in.filled.Store(true)
 	in.resized.Store(true)
-	in.refills.ExpectSilentDrops() // The predecessor has dropped the pages of held WRITEs, and its last drops may still be under way.
+	// The predecessor has dropped the pages of held WRITEs, and its last drops may still be under way.
+	in.refills.ExpectSilentDrops()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.handles, in.flocks = len(handles), inheritFlockOwners(f.Flocks)
-	in.mappable, in.paged = f.Mappable, f.Paged
-	in.gone, in.unnamed = f.Gone, f.Unnamed
+	in.handles = len(handles)
+	in.flocks = inheritFlockOwners(f.Flocks)
+	in.mappable = f.Mappable
+	in.paged = f.Paged
+	in.gone = f.Gone
+	in.unnamed = f.Unnamed
 	in.closing.lost = f.Lost
 	if f.Writer { // The predecessor may have stepped down, even after it has described the file.
 		in.writer = writerRole{state: writerIdle, ticket: f.Ticket}
 	}
 	in.times = fileTimes{
-		gen: f.SetattrGen, mtime: localTime{f.Mtime, f.HasMtime}, atime: localTime{f.Atime, f.HasAtime}, reportedAtime: f.ReportedAtime,
+		gen: f.SetattrGen, mtime: localTime{f.Mtime, f.HasMtime}, atime: localTime{f.Atime, f.HasAtime},
+		reportedAtime: f.ReportedAtime,
 	}
 	return handles
 }
@@ -190,7 +203,8 @@ func (t Takeover) inheritFile(f *takeover.File) map[uint64]*Handle {
 // inheritHandle takes over a reference to the inode.
 func (in *inode) inheritHandle(state *takeover.Handle) *Handle {
 	h := &Handle{
-		c: in.c, in: in, id: state.ID, append: state.Append, direct: state.Direct, write: state.Write, sync: state.Sync, squashed: state.Squashed,
+		c: in.c, in: in, id: state.ID, append: state.Append, direct: state.Direct, write: state.Write, sync: state.Sync,
+		squashed: state.Squashed,
 		bypasses: state.Bypasses, forced: state.Forced, caches: state.Caches, readsPages: state.ReadsPages,
 		thread: state.Thread, atime: Atime(state.Atime), flocks: inheritFlockOwners(state.Flocks), epoch: in.mdt.Epoch(),
 	}
@@ -209,7 +223,8 @@ func (in *inode) inheritHandle(state *takeover.Handle) *Handle {
 
 func (t Takeover) inheritDir(state *takeover.Dir) *Dir {
 	d := &Dir{
-		c: t.Client, f: state.Opened.FID, who: mdc.Caller{Cred: state.Cred, PID: state.Thread, Job: state.Job}, handle: state.ID,
+		c: t.Client, f: state.Opened.FID, who: mdc.Caller{Cred: state.Cred, PID: state.Thread, Job: state.Job},
+		handle: state.ID,
 		opened: state.Opened, atime: Atime(state.Atime), sizes: new(listing),
 	}
 	d.accessed.Store(state.Accessed)
@@ -224,10 +239,12 @@ func (t Takeover) inheritDir(state *takeover.Dir) *Dir {
 	return d
 }
 
-// sizeWait is how long a successor waits for the OSTs to tell the size of one file. A file without one works like one that other clients write.
+// sizeWait is how long a successor waits for the OSTs to tell the size of one file. A file without one works like one
+// that other clients write.
 const sizeWait = 2 * time.Second
 
-// Sizing keeps an OST that is away from holding a successor up: after the first wait in vain, no size is waited for. The zero value is ready.
+// Sizing keeps an OST that is away from holding a successor up: after the first wait in vain, no size is waited for.
+// The zero value is ready.
 type Sizing struct{ gaveUp atomic.Bool }
 
 // attach is inode.attach, but does without a size that is late, unless the Sizing is nil.
@@ -248,13 +265,17 @@ func (s *Sizing) attach(ctx context.Context, in *inode, e *mdc.Entry) error {
 	return err
 }
 
-// Reopen is Client.Open for a file that the kernel has had open since before a crash. Precondition: the client has no Kernel yet.
+// Reopen is Client.Open for a file that the kernel has had open since before a crash. Precondition: the client has no
+// Kernel yet.
 func (t Takeover) Reopen(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32, sizing *Sizing) (*Handle, error) {
-	return t.Client.open(ctx, who, f, opening{flags: flags, thread: who.PID, job: who.Job, uid: who.UID, gid: who.GID, sizing: sizing}, new(attr.Attr))
+	return t.Client.open(ctx, who, f, opening{
+		flags: flags, thread: who.PID, job: who.Job, uid: who.UID, gid: who.GID, sizing: sizing,
+	}, new(attr.Attr))
 }
 
-// Attach fetches the layouts and sizes of the inherited files. It removes the handles of those that the MDT has lost from opens, and returns them
-// for the caller to release. The error is ctx's. Precondition: the client has no Kernel yet, which has nothing to drop and is not served.
+// Attach fetches the layouts and sizes of the inherited files. It removes the handles of those that the MDT has lost
+// from opens, and returns them for the caller to release. The error is ctx's. Precondition: the client has no Kernel
+// yet, which has nothing to drop and is not served.
 func (t Takeover) Attach(ctx context.Context, state takeover.Opens, opens Opens) (lost []*Handle, err error) {
 	var files errgroup.Group
 	var sizing Sizing

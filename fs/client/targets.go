@@ -55,9 +55,9 @@ func (a *adminQueries) about(ctx context.Context, p targetPage, dst []byte) ([]b
 	}
 	ctx, cancel := context.WithTimeout(ctx, statesWait)
 	defer cancel()
-	told, _ := a.askMDT(ctx, p) // The rest of the Info needs no server.
+	replies, _ := a.askMDT(ctx, p) // The rest of the Info needs no server.
 	for i, t := range info.Targets {
-		space, known := told[t.Index]
+		space, known := replies[t.Index]
 		switch {
 		case !isIdle(t) || !known:
 		case space == nil:
@@ -71,26 +71,26 @@ func (a *adminQueries) about(ctx context.Context, p targetPage, dst []byte) ([]b
 
 // askMDT returns the space of a page's OSTs by index, which is nil for those that are down.
 func (a *adminQueries) askMDT(ctx context.Context, p targetPage) (map[uint32]*wirepb.StatfsReply, error) {
-	told := make(map[uint32]*wirepb.StatfsReply)
+	replies := make(map[uint32]*wirepb.StatfsReply)
 	q := &wirepb.StatfsRequest{First: p.first}
-	for len(told) < p.count {
-		q.Count = uint32(min(p.count-len(told), wire.StatfsOSTsMax))
+	for len(replies) < p.count {
+		q.Count = uint32(min(p.count-len(replies), wire.StatfsOSTsMax))
 		var reply wirepb.StatfsReply
 		if err := a.mdts.First().MDC.StatfsWith(ctx, q, &reply); err != nil {
-			return told, err
+			return replies, err
 		}
 		for _, o := range reply.Osts {
 			if o.Index < q.First || o.Index > wire.TargetIndexMax {
-				return told, status.Errorf(status.Protocol, "client: the MDT lists OST %d out of order", o.Index)
+				return replies, status.Errorf(status.Protocol, "client: the MDT lists OST %d out of order", o.Index)
 			}
-			told[o.Index] = o.Space
+			replies[o.Index] = o.Space
 			q.First = o.Index + 1
 		}
 		if len(reply.Osts) < int(q.Count) {
 			break
 		}
 	}
-	return told, nil
+	return replies, nil
 }
 
 // space appends a list of virtual.TargetSpace.
@@ -131,8 +131,8 @@ func (a *adminQueries) ostSpaces(ctx context.Context, p targetPage) (map[layout.
 		}
 		return spaces, nil
 	}
-	told, err := a.askMDT(ctx, p)
-	for index, r := range told {
+	replies, err := a.askMDT(ctx, p)
+	for index, r := range replies {
 		o := lov.OSTSpace{Space: spaceOf(r)}
 		if r == nil {
 			o.Err = errDownAtMDT

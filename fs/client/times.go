@@ -20,7 +20,8 @@ type fileTimes struct {
 	mtime, atime localTime
 	// reportedAtime is the access time that was last queued in a report of its own.
 	reportedAtime attr.Time
-	// onOSTs is what the OSTs said of the last write when the size was learned. A writer that is lost or idle has not told the MDT.
+	// onOSTs is what the OSTs said of the last write when the size was learned. A writer that is lost or idle has not
+	// told the MDT.
 	onOSTs struct{ mtime, ctime attr.Time }
 }
 
@@ -33,7 +34,9 @@ func (t *fileTimes) wrote(at attr.Time) {
 
 // accessed notes a read of a file with the MDT's attributes a, and reports whether the policy has moved the access time.
 func (t *fileTimes) accessed(policy Atime, a *attr.Attr, at attr.Time) bool {
-	atime, mtime, ctime := a.Atime, a.Mtime, a.Ctime
+	atime := a.Atime
+	mtime := a.Mtime
+	ctime := a.Ctime
 	if t.atime.moved {
 		atime = t.atime.Time
 	}
@@ -110,8 +113,8 @@ func (t *fileTimes) forget() {
 	t.atime.moved = false
 }
 
-// followGenLocked takes over the setattr generation of attributes that the MDT has sent. A write that seems to have come after the change is
-// reported under its old generation, for the MDT to decide.
+// followGenLocked takes over the setattr generation of attributes that the MDT has sent. A write that seems to have
+// come after the change is reported under its old generation, for the MDT to decide.
 func (in *inode) followGenLocked(a *attr.Attr) {
 	if a.SetattrGen <= in.times.gen {
 		return

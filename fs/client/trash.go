@@ -37,7 +37,8 @@ func (a *adminQueries) trash(ctx context.Context, who *mdc.Caller, top fid.FID, 
 	switch kind := status.Of(err); {
 	case err == nil:
 		return append(dst, reply.Result...), nil
-	case kind == status.NotSystem, kind == status.NotSupport: // From an older MDT. After ENOSYS the kernel would never ask for an attribute again.
+	// From an older MDT. After ENOSYS the kernel would never ask for an attribute again.
+	case kind == status.NotSystem, kind == status.NotSupport:
 		return dst, status.NotSupport
 	case ctx.Err() != nil:
 		return dst, err
@@ -45,7 +46,8 @@ func (a *adminQueries) trash(ctx context.Context, who *mdc.Caller, top fid.FID, 
 	return appendJSON(dst, virtual.TrashResult{Problem: err.Error()})
 }
 
-// hastenClose has the close of a file reported at once. The MDT cannot purge an open file from the trash when its room is needed.
+// hastenClose has the close of a file reported at once. The MDT cannot purge an open file from the trash when its room
+// is needed.
 func (c *Client) hastenClose(f fid.FID) {
 	if in := c.find(f.Ino()); in != nil {
 		in.mu.Lock()

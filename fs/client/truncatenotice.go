@@ -20,12 +20,14 @@ type WritePauser interface {
 	PauseWrites(f fid.FID) (paused bool)
 	// ResumeWrites gives the kernel the file's size, and then ends the pause.
 	ResumeWrites(f fid.FID)
-	// TruncateBlocksRecall reports whether this mount's truncate of a file keeps mapped pages from being written back for a lock recall.
+	// TruncateBlocksRecall reports whether this mount's truncate of a file keeps mapped pages from being written back
+	// for a lock recall.
 	TruncateBlocksRecall(f fid.FID) bool
 }
 
 const (
-	// pauseWait is how long a truncate waits for other clients to pause their writes. One of those may wait for an OST that is down.
+	// pauseWait is how long a truncate waits for other clients to pause their writes. One of those may wait for an OST
+	// that is down.
 	pauseWait = 5 * time.Second
 	// turnWait is how long it waits for the truncates of other clients.
 	turnWait = 30 * time.Second
@@ -52,7 +54,9 @@ func (c *Client) announceTruncate(ctx context.Context, in *inode, e *mdc.Entry) 
 	}
 	c.mdts.Unpin(e) // Another writer may hold its inode's lock for a chmod, which waits for the lock that came with e.
 	waiting, giveUp := context.WithCancel(context.Background())
-	paused, truncated, ended := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	paused := make(chan struct{})
+	truncated := make(chan struct{})
+	ended := make(chan struct{})
 	go func() { // It outlives a caller that is killed, so that the last notice still follows all others.
 		defer close(ended)
 		notice := &wirepb.TruncateNotice{Seq: uint64(in.fid.Seq), Oid: in.fid.OID, Id: c.notices.Add(1)}
@@ -122,8 +126,8 @@ func (c *Client) ServeTruncateNotice(call *rpc.Call) error {
 	return nil
 }
 
-// QueueTruncate notes that the caller holds the kernel's lock of the inode for an open with O_TRUNC, until it calls dequeue.
-// The caller gives the kernel the file's size before it releases that lock.
+// QueueTruncate notes that the caller holds the kernel's lock of the inode for an open with O_TRUNC, until it calls
+// dequeue. The caller gives the kernel the file's size before it releases that lock.
 func (c *Client) QueueTruncate(f fid.FID) (dequeue func()) {
 	in := c.get(f)
 	in.queuedTruncate.Store(true)

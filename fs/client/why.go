@@ -41,7 +41,9 @@ func (c *Client) why(ctx context.Context, who *mdc.Caller, f fid.FID, dst []byte
 	v.Attributes = c.meta.Peek(f, &cached)
 	v.WritersUnknown = a.IsFile() && writers.Most == wire.WritersUnknown && !v.Attributes
 	for _, w := range writers.Some {
-		v.Writers = append(v.Writers, virtual.Writer{Client: string(w.Client), Active: wire.WritersOf(w.State) == wire.WritersActive})
+		v.Writers = append(v.Writers, virtual.Writer{
+			Client: string(w.Client), Active: wire.WritersOf(w.State) == wire.WritersActive,
+		})
 	}
 	if in := c.find(f.Ino()); in != nil {
 		in.describeHandles(&v)

@@ -71,7 +71,8 @@ func (w *writerRole) isQuiet(now time.Time) bool {
 	return w.changes == 0 && sinceChange.Abs() >= quietTime
 }
 
-// stepDown returns the reply to a STEP_DOWN. open says that the file has handles. Precondition: the writer is quiet, and nothing is dirty.
+// stepDown returns the reply to a STEP_DOWN. open says that the file has handles. Precondition: the writer is quiet,
+// and nothing is dirty.
 func (w *writerRole) stepDown(open bool) wire.Writers {
 	switch w.state {
 	case writerNone:
