@@ -55,7 +55,7 @@ lower limit at least 0.97, from 40 slices on.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.dir, "dir", "", "folder on the disk to measure (default: a new one in the temporary folder)")
+	f.StringVar(&o.dir, "dir", "", "directory on the disk to measure (default: a new one in the temporary directory)")
 	f.IntVar(&o.slices, "slices", cosSlices, "slices of each arm")
 	f.Var(units.NewDurationFlag(&o.slice, 1200*time.Millisecond), "slice", "length of a slice")
 	f.Uint64Var(&o.seed, "seed", 1, "seed of the bootstrap and of the order of the pieces")

@@ -83,7 +83,7 @@ small-unlink; share-ls, share-handover, share-records; 1m-create, 1m-read; strea
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&r.dir, "dir", "", "folder on the disk to measure (default: a new one in the temporary folder)")
+	f.StringVar(&r.dir, "dir", "", "directory on the disk to measure (default: a new one in the temporary directory)")
 	f.StringSliceVar(&r.only, "only", nil, "`rows` to measure, with commas between them; * stands for anything (default: all)")
 	f.Float64Var(&r.minutes, "minutes", 10, "time for all rounds; they end earlier once the limits are narrow")
 	f.Var(countFlag(&r.items, 256, manyTasks, 1<<20), "items", "empty files in a slice; the sizes of the other rows follow it")

@@ -63,7 +63,7 @@ func newCOS() *cobra.Command {
 		Use:   "cos",
 		Short: "Measure what commit on share costs",
 		Long: `Starts strake as one MDS, two OSS and two clients (TCP on loopback). Two threads, one on each mount, create files for a
-fixed time, each in a fresh folder of its own. While they do, three arms take turns in pieces of 25 ms, in random order: base
+fixed time, each in a fresh directory of its own. While they do, three arms take turns in pieces of 25 ms, in random order: base
 (commit_on_sharing=0), COS=0 (the same once more, which shows the noise) and COS=1. A slice is all pieces of one arm in one run.
 Then, in runs of their own, the same while each thread also changes the mode of the files that the other one has made, with
 commit on share off and on. An operation is a create or a change.
@@ -81,7 +81,7 @@ lower limit at least 0.97, from 40 slices of each arm on.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.dir, "dir", "", "folder on the disk to measure (default: a new one in the temporary folder)")
+	f.StringVar(&o.dir, "dir", "", "directory on the disk to measure (default: a new one in the temporary directory)")
 	f.IntVar(&o.slices, "slices", cosSlices, "slices of each arm")
 	f.Var(units.NewDurationFlag(&o.slice, 3*time.Second), "slice", "length of a slice")
 	f.Uint64Var(&o.seed, "seed", 1, "seed of the bootstrap and of the order of the slices")

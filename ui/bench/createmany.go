@@ -24,8 +24,8 @@ func newCreateMany() *cobra.Command {
 	o := &createManyTool{interval: secondsFlag(10 * time.Second)}
 	cmd := &cobra.Command{
 		Use:   "createmany DIR",
-		Short: "Create many names in one folder of any file system",
-		Long: `Creates empty files or directories in a new folder below DIR, and prints the rate every 10 seconds and at the end. They stay, unless -u
+		Short: "Create many names in one directory of any file system",
+		Long: `Creates empty files or directories in a new directory below DIR, and prints the rate every 10 seconds and at the end. They stay, unless -u
 removes them in a second phase, or the run fails or is interrupted. Nothing that was there before is touched.`,
 		Example: "  strake bench createmany -o -u -n 100000 --threads 4 /mnt/strake",
 	}

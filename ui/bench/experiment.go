@@ -22,7 +22,7 @@ type common struct {
 }
 
 func (o *common) flags(f *pflag.FlagSet) {
-	f.StringVar(&o.dir, "dir", "", "folder on the disk to measure (default: a new one in the temporary folder)")
+	f.StringVar(&o.dir, "dir", "", "directory on the disk to measure (default: a new one in the temporary directory)")
 	f.IntVar(&o.rounds, "rounds", 5, "rounds; figures are medians over them")
 	f.BoolVar(&o.check, "check", false, "exit status 1 when a bar is missed")
 	f.BoolVar(&o.json, "json", false, "print JSON instead of a table")

@@ -36,13 +36,13 @@ func newGrowth() *cobra.Command {
 	var o growthOptions
 	cmd := &cobra.Command{
 		Use:   "growth",
-		Short: "Measure whether operations get slower as folders and file systems grow",
+		Short: "Measure whether operations get slower as directories and file systems grow",
 		Long: `Starts two file systems, each one MDS, two OSS and a mount. Simulated clients fill one with 10,000 files and the other with 5 million,
-1 million of them in one folder. One thread then works through the two mounts in turn:
+1 million of them in one directory. One thread then works through the two mounts in turn:
 
   stat       of random files that the client has not cached (statahead off): among many at least 0.8 of the rate among few
   du, find   over 1 million files: at least 0.8 of the files per second over a tenth of them, both more than the client may cache
-  create     in the large folder: at least 0.9 of the rate in an empty one
+  create     in the large directory: at least 0.9 of the rate in an empty one
 
 Prints rates, ratios with 95 % limits, the servers' CPU time, and the MDS's memory per inode and lock. It takes about a quarter of an hour, and 3 GiB of disk and of memory.
 
@@ -66,15 +66,15 @@ must be at least 0.7 of that for a tenth of the files. Ten million files take 4 
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.dir, "dir", "", "folder on the disk to measure (default: a new one in the temporary folder)")
+	f.StringVar(&o.dir, "dir", "", "directory on the disk to measure (default: a new one in the temporary directory)")
 	f.IntVar(&o.files, "files", 5_000_000, "files of the large file system")
-	f.IntVar(&o.few, "few", 10_000, "files of the small file system, and of each ordinary folder")
-	f.IntVar(&o.folder, "folder", 1_000_000, "files of the large folder")
+	f.IntVar(&o.few, "few", 10_000, "files of the small file system, and of each ordinary directory")
+	f.IntVar(&o.folder, "folder", 1_000_000, "files of the large directory")
 	f.IntVar(&o.walk, "walk", 1_000_000, "files that du and find go through")
 	f.IntVar(&o.slices, "slices", 40, "slices of creates and of find on each side; of stats there are four times as many")
 	f.Var(units.NewDurationFlag(&o.slice, 3*time.Second), "slice", "time of a slice of creates")
 	f.Var(countFlag(&o.list, 0, 10, batchedMax), "list", "only time a cold ls -l of so many files in one directory, and of a tenth of them")
-	f.BoolVar(&o.own, "own", false, "the mount itself makes and fills the folders that it creates in, and so knows which names are free (slower)")
+	f.BoolVar(&o.own, "own", false, "the mount itself makes and fills the directories that it creates in, and so knows which names are free (slower)")
 	f.BoolVar(&o.check, "check", false, "exit status 1 when a bar is missed")
 	f.BoolVar(&o.json, "json", false, "print JSON instead of a table")
 	for _, other := range []string{"files", "few", "folder", "walk", "slices", "slice", "own"} {

@@ -48,16 +48,16 @@ func newHard() *cobra.Command {
 	o := hardOptions{}
 	cmd := &cobra.Command{
 		Use:   "hard",
-		Short: "Compare four processes in one file or folder with each in its own",
+		Short: "Compare four processes in one file or directory with each in its own",
 		Long: `Starts strake as one MDS, two OSS and two clients (TCP on loopback) and runs IO500's hard patterns by four processes, two
 on each mount. Records: 47,008 bytes each, interleaved so that neighbours in the file come from different mounts, into one
-shared file; and one behind the other into a file of each process. Files: 3,901 bytes each, created in one shared folder, and
-in a folder of each process. A record counts when its process has called fsync, a file when it is closed; the time is from the
+shared file; and one behind the other into a file of each process. Files: 3,901 bytes each, created in one shared directory, and
+in a directory of each process. A record counts when its process has called fsync, a file when it is closed; the time is from the
 start of the first process to the end of the last. After each run all records are read and compared, and all files listed with
 their sizes, through the second mount.
 
 The bars are for the same sizes together and apart. The last two lines compare with what IO500 calls easy (own files by 1 MiB
-writes, empty files in own folders), as the ratios in its public list do.
+writes, empty files in own directories), as the ratios in its public list do.
 
 --mounts DIR,DIR measures a file system that is mounted already, twice.`,
 		Args: cobra.NoArgs,
@@ -76,7 +76,7 @@ writes, empty files in own folders), as the ratios in its public list do.
 	o.common.flags(f)
 	f.IntVar(&o.records, "records", 4000, "records of a process in a round")
 	f.IntVar(&o.files, "files", 2500, "files of a process in a round")
-	f.StringSliceVar(&o.mounts, "mounts", nil, "two folders that show one file system mounted already, to measure in place of strake")
+	f.StringSliceVar(&o.mounts, "mounts", nil, "two directories that show one file system mounted already, to measure in place of strake")
 	return cmd
 }
 

@@ -59,9 +59,9 @@ passthrough, on one disk. Runs each workload on each in turn, several rounds, an
 bars that a client alone has to hold. Needs root, /dev/fuse and setpriv.
 
 Cold, for the listing, is a new mount by a new process on both sides; with --cold drop (the default) the kernel drops all its
-clean caches after that as well (/proc/sys/vm/drop_caches), on both sides again. The folder is filled once, before the rounds.
+clean caches after that as well (/proc/sys/vm/drop_caches), on both sides again. The directory is filled once, before the rounds.
 
---mounts DIR[,DIR] measures a file system that is mounted already in place of strake; one client alone is its first folder.
+--mounts DIR[,DIR] measures a file system that is mounted already in place of strake; one client alone is its first directory.
 Its listing is cold by what --remount CMD does, and by drop_caches.
 
 What the environment of a request costs a server is measured beside the code, by the benchmarks of server/ost and server/lockd.`,
@@ -81,11 +81,11 @@ What the environment of a request costs a server is measured beside the code, by
 	f.IntVar(&o.writes, "writes", 32_768, "4 KiB writes in a round")
 	f.Var(scaledFlag(&o.sizeMiB, 512, 1<<20), "size", "streamed file, in MiB or with a unit")
 	f.IntVar(&o.reads, "reads", 20_000, "random reads in a round")
-	f.IntVar(&o.files, "files", 100_000, "files of the listed folder")
+	f.IntVar(&o.files, "files", 100_000, "files of the listed directory")
 	f.Var(scaledFlag(&o.bytes, 1, 1), "bytes", "size of a listed file; 0 for empty ones")
 	f.StringVar(&o.cold, "cold", coldDrop, "how a listing is made cold: remount, or drop (a remount and drop_caches)")
 	f.BoolVar(&o.passthrough, "passthrough", false, "measure the loopback with FUSE passthrough as well")
-	f.StringSliceVar(&o.mounts, "mounts", nil, "folders of a file system mounted already, to measure in place of strake")
+	f.StringSliceVar(&o.mounts, "mounts", nil, "directories of a file system mounted already, to measure in place of strake")
 	f.StringVar(&o.remount, "remount", "", "shell command that mounts the first of --mounts anew")
 	return cmd
 }

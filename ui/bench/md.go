@@ -24,8 +24,8 @@ func newMD() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "md DIR...",
 		Short: "Run mdtest's phases on any file system",
-		Long: `Creates, stats, renames and removes directories, then creates, stats, reads and removes files, in a new folder below DIR, and prints
-mdtest's summary. Several DIRs are the same folder on several mounts, which the tasks use in turn. With -N 1 each phase then
+		Long: `Creates, stats, renames and removes directories, then creates, stats, reads and removes files, in a new directory below DIR, and prints
+mdtest's summary. Several DIRs are the same directory on several mounts, which the tasks use in turn. With -N 1 each phase then
 reaches an item through another mount than the phase before.`,
 		Example: "  strake bench md --tasks 16 -n 375 -u /mnt/strake\n  strake bench md --tasks 4 -F -N 1 /mnt/a /mnt/b",
 	}
@@ -36,7 +36,7 @@ reaches an item through another mount than the phase before.`,
 	f.BoolVarP(&o.dirsOnly, "dirs-only", "D", false, "no files")
 	f.BoolVarP(&o.filesOnly, "files-only", "F", false, "no directories")
 	f.VarP(countFlag(&m.Depth, 0, 0, 256), "depth", "z", "levels of the tree below its top")
-	f.VarP(countFlag(&m.Branch, 1, 1, mostFolders), "branch", "b", "folders in each folder of the tree")
+	f.VarP(countFlag(&m.Branch, 1, 1, mostFolders), "branch", "b", "directories in each directory of the tree")
 	f.VarP(sizeFlag(&m.WriteBytes, 0, 0, mostTransfer), "write", "w", "bytes written to each new file")
 	f.VarP(sizeFlag(&m.ReadBytes, 0, 0, mostTransfer), "read", "e", "bytes read from each file and compared")
 	f.BoolVarP(&m.Fsync, "fsync", "y", false, "fsync each new file")

@@ -50,7 +50,7 @@ holds when every ratio is at least 0.98, and its lower limit at least 0.96. Roun
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.dir, "dir", "", "folder on the disk to measure (default: a new one in the temporary folder)")
+	f.StringVar(&o.dir, "dir", "", "directory on the disk to measure (default: a new one in the temporary directory)")
 	o.flags(f, 3)
 	f.BoolVar(&o.check, "check", false, "exit status 1 when it does not hold")
 	return cmd

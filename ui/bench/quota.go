@@ -59,9 +59,9 @@ func newQuota() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "quota [DIR]",
 		Short: "Measure what accounting and limits cost creates and unlinks",
-		Long: `Starts strake as one MDS, two OSS and one client (TCP on loopback) in DIR, an empty folder (default: a new one in the temporary
-folder). 1, 2, 4, 8 and 16 threads of an ordinary user, whose limits are far above its use, create files for a fixed time and
-then unlink them, each in a fresh folder of its own. While they do, three ways take turns in pieces of 25 ms, in random order: off
+		Long: `Starts strake as one MDS, two OSS and one client (TCP on loopback) in DIR, an empty directory (default: a new one in the temporary
+directory). 1, 2, 4, 8 and 16 threads of an ordinary user, whose limits are far above its use, create files for a fixed time and
+then unlink them, each in a fresh directory of its own. While they do, three ways take turns in pieces of 25 ms, in random order: off
 (neither accounting nor limits), on (as everywhere) and control (one lock for all ids). A slice is all pieces of one way in one run.
 Rounds go on until the 95 % limits (bootstrap over the rounds) of every point are within 1 % of it, or --minutes have passed.
 

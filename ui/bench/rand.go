@@ -50,7 +50,7 @@ func newRand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rand DIR",
 		Short: "Read and write 4 KiB at random on any file system, as fio does",
-		Long: `Each task fills a file in a new folder below DIR and, after caches are emptied, reads it at random. Then it writes a second file at random,
+		Long: `Each task fills a file in a new directory below DIR and, after caches are emptied, reads it at random. Then it writes a second file at random,
 with an fsync at the end that counts. A task has one call in flight. By default reads are direct and writes are buffered.`,
 		Example: "  strake bench rand -r --jobs 16 --size 1g --time 30s /mnt/strake",
 	}

@@ -39,7 +39,7 @@ func newScale() *cobra.Command {
 		Use:   "scale",
 		Short: "Run thousands of simulated clients against one MDS and 16 OSS",
 		Long: `Starts one MDS and 16 OSS as processes, and connects more and more clients that speak the protocol without a kernel mount. At each
-number of clients, all of them create, stat and unlink files in a folder of their own, then write and read 4 KiB on one OST, one request at a time.
+number of clients, all of them create, stat and unlink files in a directory of their own, then write and read 4 KiB on one OST, one request at a time.
 
 Prints operations per second, latency percentiles and the servers' CPU time; their memory per client, lock and inode; and what follows on paper for
 10,000 OSTs and 10^9 files, with the first wall. It takes about two minutes, and needs three file descriptors for each client.`,
@@ -60,7 +60,7 @@ Prints operations per second, latency percentiles and the servers' CPU time; the
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.dir, "dir", "", "folder on the disk to measure (default: a new one in the temporary folder)")
+	f.StringVar(&o.dir, "dir", "", "directory on the disk to measure (default: a new one in the temporary directory)")
 	f.IntSliceVar(&o.clients, "clients", []int{1, 10, 100, 1000, 2500, 5000}, "numbers of clients")
 	f.IntVar(&o.oss, "oss", 16, "OSS processes, each with one OST")
 	f.IntVar(&o.files, "files", 100_000, "files by which inodes and locks are weighed")

@@ -64,7 +64,7 @@ func newSeeds() *cobra.Command {
 		Use:   "seeds DIR",
 		Short: "Repeat the five experiments that the design rests on",
 		Long: `Runs the experiments of LU-11164 (environments), LU-7689 (hash size), LU-13239 (attributes at creation), LU-3966 (quota) and COS (commit
-on share). Each starts its own servers and clients in DIR, an empty folder. They speak TLS unless --tls=false is given. It needs root.
+on share). Each starts its own servers and clients in DIR, an empty directory. They speak TLS unless --tls=false is given. It needs root.
 
 Strake and a control, which does the same work the plain way, take turns in short slices on the same processes. Rounds go on until the 95 %
 limits of every ratio are narrow, or the time is over. Counted quantities, such as allocations, puts, commits and bytes, have to meet their
@@ -94,7 +94,7 @@ Prints for each experiment the ticket's figures beside ours, the ratios with the
 	f := cmd.Flags()
 	r.flags(f, 2)
 	f.Var(units.NewDurationFlag(&r.writeSlice, writeSliceDefault), "write-slice", "how long an arm changes the file system before it waits for its commit; 0: for --slice, without waiting")
-	f.IntVar(&r.files, "files", 40_000, "files in a folder that is listed, and locks in the resource table")
+	f.IntVar(&r.files, "files", 40_000, "files in a directory that is listed, and locks in the resource table")
 	f.BoolVar(&r.full, "full", false, "the tickets' sizes: 1 million files for 120 minutes, and listings of 10 million besides")
 	f.StringVar(&r.only, "only", "", "run the experiment of this `TICKET` alone")
 	f.BoolVar(&r.check, "check", false, "exit status 1 when an experiment does not hold")

@@ -51,7 +51,7 @@ func newSmall() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "small DIR",
 		Short:   "Write, read, list and remove small files on any file system",
-		Long:    "Creates small files in a new folder below DIR, reads and compares them, lists them with their sizes, and removes them. Caches stay warm.",
+		Long:    "Creates small files in a new directory below DIR, reads and compares them, lists them with their sizes, and removes them. Caches stay warm.",
 		Example: "  strake bench small -n 10000 --size 16k /mnt/strake",
 	}
 	o.fileFlags(o.bind(cmd, 1, false))
@@ -71,9 +71,9 @@ func newLs() *cobra.Command {
 	o := &smallTool{}
 	cmd := &cobra.Command{
 		Use:   "ls DIR...",
-		Short: "List a large folder on any file system, with and without caches",
-		Long: `The tasks create files in a new folder below DIR. One task then reads the folder and stats each entry, three times: just after that,
-cold, and again. The last two listings go through the last DIR, which may be the same folder on a second mount: that, or --remount,
+		Short: "List a large directory on any file system, with and without caches",
+		Long: `The tasks create files in a new directory below DIR. One task then reads the directory and stats each entry, three times: just after that,
+cold, and again. The last two listings go through the last DIR, which may be the same directory on a second mount: that, or --remount,
 gets past the caches of a client's process too. Where no cache could be emptied, there is no cold listing.`,
 		Example: "  strake bench ls -n 1000000 --size 0 --tasks 8 /mnt/a /mnt/b",
 	}

@@ -21,8 +21,8 @@ func newStream() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "stream DIR...",
 		Short: "Write and read large files on any file system, as IOR does",
-		Long: `Each task writes its blocks to a file of its own, or to a shared one, in a new folder below DIR. Then caches are emptied and the blocks are
-read. Times are from open to close. Unlike IOR, it has a file for each task and an fsync by default. Several DIRs are the same folder
+		Long: `Each task writes its blocks to a file of its own, or to a shared one, in a new directory below DIR. Then caches are emptied and the blocks are
+read. Times are from open to close. Unlike IOR, it has a file for each task and an fsync by default. Several DIRs are the same directory
 on several mounts, which the tasks use in turn; with -C a task then reads what was written through another mount.`,
 		Example: "  strake bench stream -b 4g -t 1m --verify /mnt/strake\n  strake bench stream --tasks 4 --shared -b 47008 -t 47008 -s 4000 -w /mnt/strake",
 	}

@@ -29,15 +29,15 @@ const (
 	exitFailed   = 4
 )
 
-const checkLong = `check holds the records of a file system's targets against each other: names and inodes, link counts, folders' counts, parent links,
+const checkLong = `check holds the records of a file system's targets against each other: names and inodes, link counts, directories' counts, parent links,
 files and the objects that they list, sizes, owners, usage, the logs between MDT and OSTs. Of stopped targets it also verifies the databases and objects against their
 checksums; of running ones it reports the damage that they know of.
 
   strake check --data /srv/mdt --data /srv/ost0 --data /srv/ost1             # stopped targets: only looks
-  strake check --data /srv/strake --repair                                   # all targets below a base folder, and mends
+  strake check --data /srv/strake --repair                                   # all targets below a base directory, and mends
   strake check --mgs mds1:9880 --repair                                      # a running file system, while clients work
 
-Data folders are read only without --repair, and one in use is refused. With folders of OSTs alone, or some of them only, what needs
+Data directories are read only without --repair, and one in use is refused. With directories of OSTs alone, or some of them only, what needs
 the others is left out, and the last line says so.
 
 A running file system is checked on the host of its first MDS, which lends the check a certificate.
@@ -97,7 +97,7 @@ func NewCommand() *cobra.Command {
 	}
 	c.DisableFlagsInUseLine = true
 	f := c.Flags()
-	f.StringArrayVar(&from.data, "data", nil, "data `folder` of a stopped target, or a base folder of several; again and again")
+	f.StringArrayVar(&from.data, "data", nil, "data `directory` of a stopped target, or a base directory of several; again and again")
 	f.StringVar(&from.mgs, "mgs", "", "`address` of the MGS of a running file system")
 	f.StringVar(&from.fsname, "fsname", "strake", "name of the file system, for --mgs")
 	f.StringVar(&from.mount, "mount", "", "mount `point` of a running file system on this host")

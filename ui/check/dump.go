@@ -21,7 +21,7 @@ const dumpLong = `dump shows the records of stopped targets, for people. It chan
 
   strake dump --data /srv/mdt                              # what it is, and its tables
   strake dump --data /srv/mdt --table clients              # every record of a table: exports, reply_slots, destroy_log, mgs, ...
-  strake dump --data /srv/mdt --path /home/a/file          # an inode: attributes, layout, parent links, xattrs; entries of a folder
+  strake dump --data /srv/mdt --path /home/a/file          # an inode: attributes, layout, parent links, xattrs; entries of a directory
   strake dump --data /srv/mdt --fid '[0x200000401:0x5:0x0]'
   strake dump --data /srv/ost0 --object 0:4711             # an object: its record and its file
   strake dump --data /srv/ost0 --table usage
@@ -51,12 +51,12 @@ func NewDumpCommand() *cobra.Command {
 	}
 	c.DisableFlagsInUseLine = true
 	f := c.Flags()
-	f.StringArrayVar(&d.data, "data", nil, "data `folder` of a stopped target, or a base folder of several; again and again")
+	f.StringArrayVar(&d.data, "data", nil, "data `directory` of a stopped target, or a base directory of several; again and again")
 	f.StringVar(&d.table, "table", "", "`name` of a table whose records are shown")
 	f.StringVar(&d.fid, "fid", "", "`FID` of an inode")
 	f.StringVar(&d.path, "path", "", "`path` of an inode, from the root of the file system")
 	f.StringVar(&d.object, "object", "", "an object, as `group:id`")
-	f.IntVar(&d.limit, "limit", 1000, "entries of a folder and records of a table shown at most, 0 for all")
+	f.IntVar(&d.limit, "limit", 1000, "entries of a directory and records of a table shown at most, 0 for all")
 	f.BoolVar(&d.json, "json", false, "print one JSON object a record")
 	c.MarkFlagsMutuallyExclusive("table", "fid", "path", "object")
 	return c

@@ -11,7 +11,7 @@ import (
 	"github.com/strakefs/strake/ui/terminal"
 )
 
-const passwdLong = `passwd sets the password with which people log in to the dashboard of the process that has this data folder; it counts at once. The
+const passwdLong = `passwd sets the password with which people log in to the dashboard of the process that has this data directory; it counts at once. The
 token in the file admin.token there goes on working, for scripts. The password is asked for, or read from the input when that is no terminal.`
 
 // NewPasswd returns the passwd command. set keeps a password in a data folder; file is the name of what every such folder has.
@@ -42,7 +42,7 @@ func NewPasswd(file string, set func(dir, password string) error) *cobra.Command
 			return err
 		},
 	}
-	c.Flags().StringVar(&dir, "data", "", "the data folder, as the node has it")
+	c.Flags().StringVar(&dir, "data", "", "the data directory, as the node has it")
 	return c
 }
 

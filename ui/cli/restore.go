@@ -30,10 +30,10 @@ type Restorer struct {
 // Progress is told how many bytes of all are done.
 type Progress = func(done, all int64)
 
-const restoreLong = `restore makes the data folder of a metadata target from a file that 'lctl backup' has written. DIR must be empty, or not exist. The
+const restoreLong = `restore makes the data directory of a metadata target from a file that 'lctl backup' has written. DIR must be empty, or not exist. The
 file is checked to its end before anything is written; a restore that is interrupted leaves nothing that a target would start on.
 
-Start the target on DIR as ever afterwards, and do not run the folder that it was made from beside it. What was done after the backup
+Start the target on DIR as ever afterwards, and do not run the directory that it was made from beside it. What was done after the backup
 is not there: files made since have no names, files removed since have names and no data. Clients that were connected are
 evicted and connect anew. So that nothing else is lost, the restored target gives no FID and no object again that may have been
 given since, and the OSTs keep the objects that it does not know until it is told with 'lctl restored': destroy them, or have
@@ -49,7 +49,7 @@ func NewRestore(r Restorer) *cobra.Command {
 	var check bool
 	c := &cobra.Command{
 		Use:     "restore FILE --data DIR | restore FILE --check",
-		Short:   "make a metadata target's data folder from a backup",
+		Short:   "make a metadata target's data directory from a backup",
 		Long:    restoreLong,
 		Example: "  strake restore /backup/mdt0-2026-11-30 --data /srv/mdt\n  strake restore /backup/mdt0-2026-11-30 --check",
 		Args: func(_ *cobra.Command, args []string) error {
@@ -85,7 +85,7 @@ func NewRestore(r Restorer) *cobra.Command {
 			return err
 		},
 	}
-	c.Flags().StringVar(&dir, "data", "", "the data folder to make, empty or absent")
+	c.Flags().StringVar(&dir, "data", "", "the data directory to make, empty or absent")
 	c.Flags().BoolVar(&check, "check", false, "check the file and describe it, restore nothing")
 	return c
 }

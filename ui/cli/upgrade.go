@@ -17,9 +17,9 @@ func NewUpgrade(upgrade Upgrader) *cobra.Command {
 	var dry bool
 	c := &cobra.Command{
 		Use:   "upgrade --data DIR... [--dry-run]",
-		Short: "say what this version changes in older data folders, and change it",
-		Long: `upgrade brings the data folders of stopped targets to the on-disk format of this program. A start does the same by itself.
-Afterwards older programs refuse the folders, and there is no way back: ask with --dry-run first. A folder of a newer
+		Short: "say what this version changes in older data directories, and change it",
+		Long: `upgrade brings the data directories of stopped targets to the on-disk format of this program. A start does the same by itself.
+Afterwards older programs refuse the directories, and there is no way back: ask with --dry-run first. A directory of a newer
 format is refused, and then none is changed.`,
 		Example: "  strake upgrade --data /srv/strake --dry-run",
 		Args:    noArgs,
@@ -44,7 +44,7 @@ format is refused, and then none is changed.`,
 			return errors.Join(err, bad)
 		},
 	}
-	c.Flags().StringArrayVar(&dirs, "data", nil, "a target's data folder `DIR`, or one that holds mdt0, ost0, ...; again and again for several")
+	c.Flags().StringArrayVar(&dirs, "data", nil, "a target's data directory `DIR`, or one that holds mdt0, ost0, ...; again and again for several")
 	c.Flags().BoolVarP(&dry, "dry-run", "n", false, "say what would change, and change nothing")
 	return c
 }

@@ -15,7 +15,7 @@ import (
 )
 
 const doctorLong = `doctor looks at this host's clock, kernel, limits, disks, network, configuration files and mounts, compares versions and clocks with
-the other nodes, and says what to do about each thing that is wrong. It changes nothing. It finds data folders and servers by the running
+the other nodes, and says what to do about each thing that is wrong. It changes nothing. It finds data directories and servers by the running
 processes and by the files in /etc/strake; before the first start, name them with --data and --mgs. Run it as root.
 
 The exit status is 0 when there are notes at most, 1 with a warning, 2 with a failure.`
@@ -115,7 +115,7 @@ func (e ended) ExitCode() int { return int(e) }
 // addFlags adds the flags that say what to look at.
 func (e *exam) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringArrayVar(&e.data, "data", nil, "look at this data `folder` too; it need not exist yet")
+	f.StringArrayVar(&e.data, "data", nil, "look at this data `directory` too; it need not exist yet")
 	f.StringSliceVar(&e.mgs, "mgs", nil, "try to reach this `HOST[:PORT]` too")
 	f.StringArrayVar(&e.configs, "config", nil, "this configuration `file`, in place of those in /etc/strake")
 	f.StringVar(&e.fsname, "fsname", "", "ask only the processes of the file system of this `name`")

@@ -27,7 +27,7 @@ func newBackup(h *host) *cobra.Command {
 		Use: "backup TARGET FILE", Short: "write a metadata target to a file while it runs",
 		Long: `backup writes the metadata target TARGET, which runs on this host, to FILE: one state of it, with everything up to one transaction and
 nothing after, while operations go on. The file gets its name when it is whole and on disk; an older backup of that name is
-replaced. Ended with Ctrl-C it leaves nothing. strake restore makes a data folder of it again; read there what a backup
+replaced. Ended with Ctrl-C it leaves nothing. strake restore makes a data directory of it again; read there what a backup
 that is older than the OSTs means. A replica writes FILE on its own host, whichever replica leads.`,
 		Example: "  lctl backup strake-MDT0000 /backup/mdt0-$(date +%F)",
 		RunE: run(h, func(s *session, args []string) error {

@@ -25,7 +25,7 @@ The servers copy the objects; those of an OST that is down come from the files' 
 mount on this host, as with lfs migrate.
 
 What cannot be moved that way either is named with the reason, and the exit status is 39: a file that is written without a pause,
-is immutable, or was removed and is still open; a folder whose default layout names the OST. With status 0 no live file needs the
+is immutable, or was removed and is still open; a directory whose default layout names the OST. With status 0 no live file needs the
 OST; the last line says whether the trash or a snapshot does, which can keep lctl del_ost from removing it. The servers
 continue a drain after a restart or a failover.`
 
@@ -275,7 +275,7 @@ func newDelOST(h *host) *cobra.Command {
 		Use: "del_ost [--dryrun] [--target] OST", Short: "remove an OST that no file needs from the file system",
 		Long: `del_ost takes an OST out of the file system and its pools for good, whether it runs or not. It is refused, with status 39, while
 a file has an object there or a layout names it: see lctl drain. Clients let go of it at once, its index is never given again,
-and its data folder is not served any more. Removed files that the trash or snapshots have are moved first, and if that fails it is
+and its data directory is not served any more. Removed files that the trash or snapshots have are moved first, and if that fails it is
 refused too. They are purged only if the OST is deactivated and none can be read without it: --dryrun names them first. Run it on the node of the MGS.`,
 		Example: "  lctl del_ost strake-OST0002",
 		RunE: run(h, func(s *session, args []string) error {

@@ -32,7 +32,7 @@ func newGet(h *host) *cobra.Command {
 	flags := c.Flags()
 	flags.BoolVarP(&f.noName, "no-name", "n", false, "values only")
 	flags.BoolVarP(&f.onlyName, "only-name", "N", false, "names only")
-	flags.BoolVarP(&f.classify, "classify", "F", false, "put '=' behind names that can be set and '/' behind folders")
+	flags.BoolVarP(&f.classify, "classify", "F", false, "put '=' behind names that can be set and '/' behind directories")
 	flags.BoolVarP(&f.recursive, "recursive", "R", false, "what is below the names that match, too")
 	flags.BoolVarP(&f.header, "header", "H", false, "the name in front of each line of a value")
 	flags.BoolVarP(&f.yaml, "yaml", "y", false, "a YAML mapping of names to values, texts of several lines as blocks")

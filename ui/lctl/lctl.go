@@ -52,7 +52,7 @@ func NewCommand(version string) *cobra.Command {
 	c.SetVersionTemplate("lctl {{.Version}}\n")
 	flags := c.PersistentFlags()
 	flags.StringVar(&h.fsname, "fsname", "", "ask only the processes of this file system")
-	flags.StringSliceVar(&h.sockets, "sock", nil, "ask only the process of this `socket`, or those of a folder; again and again for several")
+	flags.StringSliceVar(&h.sockets, "sock", nil, "ask only the process of this `socket`, or those of a directory; again and again for several")
 	flags.StringVar(&h.device, "device", "", "the `device` that abort_recovery, activate, deactivate, recover and the changelog verbs are about")
 	c.AddCommand(newGet(h), newSet(h), newList(h), newDevices(h), newHealth(h), newBuildVersion(version), newListNIDs(h), newPing(h))
 	c.AddCommand(newRecoveryStatus(h), newAbortRecovery(h), newEvictClient(h), newRecover(h), newActivate(h, true), newActivate(h, false),

@@ -12,7 +12,7 @@ func newList(h *host) *cobra.Command {
 	var classify, recursive, folders, noLinks bool
 	c := &cobra.Command{
 		Use:     "list_param [-D] [-F] [-L] [-R] PATTERN ...",
-		Short:   "print the names of parameters and folders",
+		Short:   "print the names of parameters and directories",
 		Example: "  lctl list_param '*'\n  lctl list_param -F 'osc.*.*'\n  lctl list_param -R mdt",
 		RunE: run(h, func(s *session, args []string) error {
 			if len(args) == 0 {
@@ -25,7 +25,7 @@ func newList(h *host) *cobra.Command {
 		}),
 	}
 	flags := c.Flags()
-	flags.BoolVarP(&classify, "classify", "F", false, "put '=' behind names that can be set and '/' behind folders")
+	flags.BoolVarP(&classify, "classify", "F", false, "put '=' behind names that can be set and '/' behind directories")
 	flags.BoolVarP(&recursive, "recursive", "R", false, "what is below the names that match, too")
 	flags.BoolVarP(&folders, "directory-only", "D", false, "folders only")
 	flags.BoolVarP(&noLinks, "no-links", "L", false, "accepted; there are no links here")

@@ -28,8 +28,8 @@ certificate, or @local for mounts inside a server's process. A name counts befor
 		{"modify", "name property value", "set a property of a nodemap", "--name lab --property readonly_mount --value 1",
 			`Properties of 0 or 1 are admin (root is root), trusted (other ids are not mapped), deny_unknown and readonly_mount. The others are
 squash_uid, squash_gid, squash_projid, map_mode (all, or some of uid,gid,projid) and fileset.`},
-		{"set_fileset", "name fileset", "keep a nodemap's clients inside a folder", "--name lab --fileset /projects/lab",
-			"The folder is their root; / gives them the whole file system again. Mounts whose root is outside have to be mounted anew."},
+		{"set_fileset", "name fileset", "keep a nodemap's clients inside a directory", "--name lab --fileset /projects/lab",
+			"The directory is their root; / gives them the whole file system again. Mounts whose root is outside have to be mounted anew."},
 		{"activate", "value", "put all nodemaps in force (1) or out of it (0)", "1", "They are in force unless this says otherwise."},
 		{"info", "name", "list the nodemaps, or show one or all", "lab", "Without a name it lists them; all shows every one."},
 		{"test_nid", "nid", "tell the nodemap of a node", "lab07", "The node is taken to have the role client and no more."},
@@ -42,7 +42,7 @@ squash_uid, squash_gid, squash_projid, map_mode (all, or some of uid,gid,projid)
 func newNodemaps(h *host) (out []*cobra.Command) {
 	help := map[string]string{
 		"name": "the nodemap", "range": "which clients", "idtype": "uid, gid or projid", "idmap": "CLIENT:FS or FIRST-LAST:FS", "property": "what is set",
-		"value": "what it is set to", "fileset": "a folder, from the file system's root", "nid": "a node's name, @insecure or @local", "id": "a number",
+		"value": "what it is set to", "fileset": "a directory, from the file system's root", "nid": "a node's name, @insecure or @local", "id": "a number",
 	}
 	for _, v := range nodemapVerbs() {
 		name, flags := "nodemap_"+v.name, strings.Fields(v.flags)

@@ -44,7 +44,7 @@ lfs pool_list does the same for a mount.`,
 		}
 		out = append(out, &cobra.Command{
 			Use: use, Short: v.short, Example: example,
-			Long: v.name + ` is run on the node of the MGS, which keeps the pools. New files in a folder whose layout names a pool go to its OSTs, those that are
+			Long: v.name + ` is run on the node of the MGS, which keeps the pools. New files in a directory whose layout names a pool go to its OSTs, those that are
 there stay where they are. A pool is named FSNAME.POOL; POOL has up to 15 letters, digits, _ and -.
 
 An OST is named by its index in hexadecimal digits, OST0010, or several by a list of indices and ranges, which may have a step: 'OST[0-3,8-f/2]'. FSNAME- in front

@@ -14,9 +14,9 @@ import (
 	"github.com/strakefs/strake/ui/terminal"
 )
 
-const findLong = `find lists what is in folders and below them, by names, attributes and layouts. It takes the words of find(1) and those of its own, with one dash
-or two, in any order: all tests must hold, and ! before one turns it round. A folder's entries come with their attributes and layouts, many at
-once, and several folders are read at the same time: so it is faster than find(1), and what it lists has no order.
+const findLong = `find lists what is in directories and below them, by names, attributes and layouts. It takes the words of find(1) and those of its own, with one dash
+or two, in any order: all tests must hold, and ! before one turns it round. A directory's entries come with their attributes and layouts, many at
+once, and several directories are read at the same time: so it is faster than find(1), and what it lists has no order.
 
 Where a number N is taken, +N means more and -N less. Times are in days, or in units of their own: -mtime +3d, -mtime -8h20m. Sizes are in blocks of 512
 bytes, or with c in bytes, with k, m, g, t in powers of 1024. Tests about layouts hold for files alone, with ! too.

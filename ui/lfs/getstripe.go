@@ -47,12 +47,12 @@ func newGetstripe() *cobra.Command {
 	var w show
 	c := &cobra.Command{
 		Use:   "getstripe [-c] [-S] [-i] [-p] [-d | -r] [-y] [-v] PATH...",
-		Short: "show the layout of files, and the default layout of folders",
+		Short: "show the layout of files, and the default layout of directories",
 		Long: `getstripe shows how files are spread over OSTs: the number and size of stripes, the first OST, and
 each object with its OST's index, its number (decimal and hexadecimal) and its group.
 
-Of a folder it shows the default layout that new files in it get, then the files in it; with -d
-only the default, with -r everything below. A folder without a default of its own shows what it
+Of a directory it shows the default layout that new files in it get, then the files in it; with -d
+only the default, with -r everything below. A directory without a default of its own shows what it
 follows; -R shows what is set on it alone. A path that is a symlink is followed.
 
 With one of -c, -S, -i, -p, -L, -g, -F, -m, -N and --component-count the bare value is printed, with
@@ -68,14 +68,14 @@ A component with an erasure code shows it as lmm_ec, and lmm_ec_state is mirrore
 it is coded, its mirrors share one set of objects, which is listed once, with lmm_parity. --ec prints the
 code alone, and --ec-map each set of stripes with the OSTs and states of its shards.
 
-A folder among the paths then shows its own default only, unless -r is given. Names that hold line
+A directory among the paths then shows its own default only, unless -r is given. Names that hold line
 breaks, control characters or bytes that are no text are printed between quotes with escapes.`,
 		Example: `  lfs getstripe /mnt/big
   lfs getstripe -c /mnt/big                  the number of stripes alone
   lfs getstripe -I2 -c /mnt/big              that of component 2
   lfs getstripe --component-flags=^init -I /mnt/big
                                              components that have no objects yet
-  lfs getstripe -d /mnt/results              a folder's default layout
+  lfs getstripe -d /mnt/results              a directory's default layout
   lfs getstripe -y /mnt/big > big.yaml       for lfs setstripe --yaml`,
 	}
 	w.define(c.Flags())
@@ -124,9 +124,9 @@ func (w *show) define(fl *pflag.FlagSet) {
 		{&w.mdt, "mdt-index", "m", "the index of the MDT that holds the inode"},
 		{&w.components, "component-count", "", "the number of components, with those that have no objects yet"},
 		{&w.mirrors, "mirror-count", "N", "the number of mirrors"},
-		{&w.folder, "directory", "d", "folders themselves, not what is in them"},
+		{&w.folder, "directory", "d", "directories themselves, not what is in them"},
 		{&w.recursive, "recursive", "r", "everything below"},
-		{&w.raw, "raw", "R", "of folders only what is set on them"},
+		{&w.raw, "raw", "R", "of directories only what is set on them"},
 		{&w.yaml, "yaml", "y", "as YAML"},
 		{&w.verbose, "verbose", "v", "the file's sequence and object number too"},
 		{&w.quiet, "quiet", "q", "names and objects only"},

@@ -22,10 +22,10 @@ func newMkdir() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "mkdir [-i INDEX] [-c COUNT] [-o MODE] FOLDER...",
 		Aliases: []string{"setdirstripe"},
-		Short:   "make a folder on a chosen MDT",
-		Long: `mkdir makes folders. -i names the MDT that holds the folder, -c the number of MDTs that its entries are
+		Short:   "make a directory on a chosen MDT",
+		Long: `mkdir makes directories. -i names the MDT that holds the directory, -c the number of MDTs that its entries are
 spread over. A file system with one MDT takes index 0 and count 1 (or -1 for any and all); anything
-else is refused, and no folder is made.`,
+else is refused, and no directory is made.`,
 		Example: "  lfs mkdir -i 0 /mnt/strake/project\n  lfs mkdir -o 2770 /mnt/strake/shared",
 	}
 	c.Flags().StringVarP(&f.index, "mdt-index", "i", "", "index of the MDT, -1: any")

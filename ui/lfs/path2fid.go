@@ -20,12 +20,12 @@ func newPath2fid() *cobra.Command {
 		Long: `path2fid shows the FID of each path; with several paths each line begins with the path. A symlink is
 not followed: it has a FID of its own.
 
-With --parents it shows for each name of the file, hard links too, the FID of the folder and the
+With --parents it shows for each name of the file, hard links too, the FID of the directory and the
 name in it, all on one line with tabs between them.`,
 		Example: `  lfs path2fid /mnt/strake/file
   lfs path2fid --parents /mnt/strake/file    [0x200000400:0x1:0x0]/file`,
 	}
-	c.Flags().BoolVar(&parents, "parents", false, "FID of the parent folder and name, for each hard link")
+	c.Flags().BoolVar(&parents, "parents", false, "FID of the parent directory and name, for each hard link")
 	c.RunE = run(1, -1, func(s *session, args []string) error {
 		s.printEach(args, func(p string) (string, error) { return fidText(p, parents) })
 		return nil

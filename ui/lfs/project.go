@@ -24,19 +24,19 @@ type projectFlags struct {
 	forList, forSet       bool
 }
 
-const projectLong = `project shows and sets to which project files and folders belong: a number, whose use of space and inodes can be limited
-(lfs setquota -p). What is made in a folder that hands its project on (-s) belongs to the project too.
+const projectLong = `project shows and sets to which project files and directories belong: a number, whose use of space and inodes can be limited
+(lfs setquota -p). What is made in a directory that hands its project on (-s) belongs to the project too.
 
-Without -p, -s, -c and -C it lists the id, P for a folder that hands it on, and the path, of what is in a folder or with -d of
-the folder itself. -c prints what does not belong to the project of the folder, or to that of -p, or is a folder that does not hand it on. Only
-files and folders have a project of their own; symbolic links are never followed.`
+Without -p, -s, -c and -C it lists the id, P for a directory that hands it on, and the path, of what is in a directory or with -d of
+the directory itself. -c prints what does not belong to the project of the directory, or to that of -p, or is a directory that does not hand it on. Only
+files and directories have a project of their own; symbolic links are never followed.`
 
 func newProject() *cobra.Command {
 	f := &projectFlags{}
 	c := &cobra.Command{
 		Use: "project [-d | -r] PATH...\n  lfs project [-p ID] [-s] [-r] PATH...\n" +
 			"  lfs project -c [-p ID] [-d | -r] [-0] PATH...\n  lfs project -C [-k] [-r] PATH...",
-		Short: "show and set the project of files and folders",
+		Short: "show and set the project of files and directories",
 		Long:  projectLong,
 		Example: `  lfs project -srp 1000 /mnt/strake/climate     all that is there, and what will be made there
   lfs project -d /mnt/strake/climate
@@ -44,13 +44,13 @@ func newProject() *cobra.Command {
 	}
 	fl := c.Flags()
 	fl.StringVarP(&f.id, "projid", "p", "", "set the project to `ID`, a number or a name of /etc/projid; with -c: the one to expect")
-	fl.BoolVarP(&f.inherit, "set-inherit", "s", false, "folders hand their project on")
+	fl.BoolVarP(&f.inherit, "set-inherit", "s", false, "directories hand their project on")
 	fl.BoolVarP(&f.check, "check", "c", false, "print what does not fit")
 	fl.BoolVarP(&f.nul, "print0", "0", false, "with -c: paths alone, each ended by NUL")
 	fl.BoolVarP(&f.clear, "clear", "C", false, "take out of the project: id 0, not handed on")
 	fl.BoolVarP(&f.keep, "keep", "k", false, "with -C: the id stays, it is only not handed on")
-	fl.BoolVarP(&f.recursive, "recursive", "r", false, "everything below folders too")
-	fl.BoolVarP(&f.folder, "directory", "d", false, "the folder itself, not what is in it")
+	fl.BoolVarP(&f.recursive, "recursive", "r", false, "everything below directories too")
+	fl.BoolVarP(&f.folder, "directory", "d", false, "the directory itself, not what is in it")
 	c.RunE = run(1, -1, func(s *session, args []string) error {
 		if err := f.parse(); err != nil {
 			return err

@@ -18,7 +18,7 @@ func newRmfid() *cobra.Command {
 		Short: "remove files by their FIDs",
 		Long: `rmfid removes every name of each file, hard links too, as rm(1) would: the caller must be allowed to. The
 file system is named by any path on its mount, or by its name if it is mounted on this machine.
-Folders are left alone.`,
+Directories are left alone.`,
 		Example: "  lfs rmfid /mnt/strake [0x200000401:0x5:0x0] [0x200000401:0x6:0x0]",
 	}
 	c.RunE = run(2, -1, func(s *session, args []string) error {

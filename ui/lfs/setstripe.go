@@ -25,13 +25,13 @@ func newSetstripe() *cobra.Command {
 	var f setstripeFlags
 	c := &cobra.Command{
 		Use:   "setstripe [-N[COUNT] | --ec K+M] [-E END] [-c COUNT] [-S SIZE] [-i INDEX | -o LIST] [-p POOL] ... PATH... | setstripe -d FOLDER...",
-		Short: "create a file with a layout, set a folder's default layout, or change a file's components",
+		Short: "create a file with a layout, set a directory's default layout, or change a file's components",
 		Long: `setstripe sets how a file's bytes are spread over OSTs.
 
 What PATH is decides what happens:
   nothing yet   an empty file is created with the layout
   a file        its layout is replaced, as long as nothing was ever written to it
-  a folder      new files in it get the layout, and new folders inherit it; files that are there stay
+  a directory      new files in it get the layout, and new directories inherit it; files that are there stay
                 as they are
 
 What is left out is taken from the file system's defaults: one stripe of 4 MiB on an OST that the
@@ -53,14 +53,14 @@ more. With -E the code is for its component and the later ones, up to an --ec no
 --component-add puts components behind the last one of a file, --component-del takes the last ones
 away with the data in them, --component-set changes their flags.`,
 		Example: `  lfs setstripe -c 4 -S 1m /mnt/big          a new file on 4 OSTs, 1 MiB on each in turn
-  lfs setstripe -c -1 /mnt/results           new files in this folder go over all OSTs
+  lfs setstripe -c -1 /mnt/results           new files in this directory go over all OSTs
   lfs setstripe -o 3,1 /mnt/pair             a new file on OST 3, then OST 1
   lfs setstripe -E 64M -c 1 -E 1G -c 4 -E eof -c -1 /mnt/results
                                              the larger a file grows, the more OSTs it uses
-  lfs setstripe -N2 /mnt/results             two copies of each new file in this folder
+  lfs setstripe -N2 /mnt/results             two copies of each new file in this directory
   lfs setstripe --ec 4+2 /mnt/archive        new files survive two failures in 1.5 times their size
   lfs setstripe --copy=/mnt/big /mnt/new     a new file with the layout of another
-  lfs setstripe -d /mnt/results              this folder follows the file system's default again`,
+  lfs setstripe -d /mnt/results              this directory follows the file system's default again`,
 	}
 	f.define(c)
 	c.RunE = run(1, -1, func(s *session, args []string) error {
@@ -79,7 +79,7 @@ away with the data in them, --component-set changes their flags.`,
 func (f *setstripeFlags) describe(fl *pflag.FlagSet) {
 	f.describeMirrors(fl)
 	fl.Var(componentFlag{codeFlag, &f.components}, codeFlag, "the erasure code `K+M`, such as 4+2; none: only mirrors")
-	fl.StringVar(&f.model, "copy", "", "take the layout of this file or folder")
+	fl.StringVar(&f.model, "copy", "", "take the layout of this file or directory")
 	fl.StringVarP(&f.file, "yaml", "y", "", "take the layout from this file, which lfs getstripe --yaml has written")
 }
 
@@ -108,7 +108,7 @@ func (f *setstripeFlags) describeMirrors(fl *pflag.FlagSet) {
 func (f *setstripeFlags) define(c *cobra.Command) {
 	fl := c.Flags()
 	f.describe(fl)
-	fl.BoolVarP(&f.remove, "delete", "d", false, "delete a folder's default layout")
+	fl.BoolVarP(&f.remove, "delete", "d", false, "delete a directory's default layout")
 	fl.BoolVar(&f.add, "component-add", false, "add components behind the last one of a file")
 	fl.BoolVar(&f.del, "component-del", false, "delete components of a file, from the last one on, with their data")
 	fl.BoolVar(&f.set, "component-set", false, "change the flags of a component")

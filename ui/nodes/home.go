@@ -31,7 +31,7 @@ type home struct{ data, socket, fsname string }
 
 func (h *home) flags(c *cobra.Command) {
 	f := c.PersistentFlags()
-	f.StringVar(&h.data, "data", "", "data `folder` of the running MDS, where this host has several")
+	f.StringVar(&h.data, "data", "", "data `directory` of the running MDS, where this host has several")
 	f.StringVar(&h.socket, "sock", "", "its parameter socket, a `path`")
 	f.StringVar(&h.fsname, "fsname", "", "the `name` of its file system")
 }

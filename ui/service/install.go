@@ -22,7 +22,7 @@ import (
 )
 
 const installLong = `install takes the flags of a node and makes a service of it, which starts now and at every boot. It writes /etc/strake/NAME.yaml,
-makes the folders, and enables strake@NAME.service. It returns when the node is up, or says why it is not. A token is taken out of the
+makes the directories, and enables strake@NAME.service. It returns when the node is up, or says why it is not. A token is taken out of the
 file again once the node has joined. With --name alone it uses the file that is there.
 
 Servers run as the user strake in a sandbox; a node with the role client or all runs as root. A node that runs already is left running.`
