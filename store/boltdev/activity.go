@@ -17,8 +17,8 @@ func (a *activity) running() uint64 {
 	return n * (n % 2)
 }
 
-// Working returns a number that names the running flush of objects, or else the running step of a commit. It is 0 if there is neither, or if the
-// device waits for room. It does not wait.
+// Working returns a number that names the running flush of objects, or else the running step of a commit. It is 0 if
+// there is neither, or if the device waits for room. It does not wait.
 func (d *Device) Working() uint64 {
 	if d.Stalled() {
 		return 0
@@ -29,5 +29,6 @@ func (d *Device) Working() uint64 {
 	return d.commits.running()
 }
 
-// Fail stops the device as a failed write would: nothing more is committed, and who waits for a commit gets an error. It does not wait.
+// Fail stops the device as a failed write would: nothing more is committed, and who waits for a commit gets an error.
+// It does not wait.
 func (d *Device) Fail(cause error) { d.stop(cause) }

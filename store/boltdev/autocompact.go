@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Each commit writes the whole list of free pages, 8 bytes a page, so after a mass removal every fsync would stay slow. A device therefore compacts
-// itself when the free pages exceed freeBytesMin. So that the copy pays, they must also exceed a part of the pages in use, or their lists must
-// have added up to as many bytes as the copy will write.
+// Each commit writes the whole list of free pages, 8 bytes a page, so after a mass removal every fsync would stay slow.
+// A device therefore compacts itself when the free pages exceed freeBytesMin. So that the copy pays, they must also
+// exceed a part of the pages in use, or their lists must have added up to as many bytes as the copy will write.
 const (
 	freeBytesMin = 128 << 20
 	freePart     = 8
@@ -32,7 +32,8 @@ type freeListWatch struct {
 // step reports whether a compaction is due, after a commit that has left so many bytes free and in use.
 func (w *freeListWatch) step(now time.Time, free, used int64, after time.Duration) bool {
 	if free <= freeBytesMin {
-		w.longSince, w.listBytes = time.Time{}, 0
+		w.longSince = time.Time{}
+		w.listBytes = 0
 		return false
 	}
 	if w.longSince.IsZero() {
@@ -70,11 +71,13 @@ func (w *freeListWatch) compact() {
 	}
 	result, err := d.compact(context.Background(), t, nil)
 	if err == nil {
-		d.o.Log.Info("the database has given its free pages back", "dir", d.o.Dir, "before_bytes", result.BeforeBytes, "after_bytes", result.AfterBytes)
+		d.o.Log.Info("the database has given its free pages back", "dir", d.o.Dir, "before_bytes", result.BeforeBytes,
+			"after_bytes", result.AfterBytes)
 		return
 	}
 	w.failedAt.Store(time.Now().UnixNano())
 	if d.Err() == nil {
-		d.o.Log.Warn("commits are slowed by the database's free pages: compacting it is tried every hour", "dir", d.o.Dir, "err", err)
+		d.o.Log.Warn("commits are slowed by the database's free pages: compacting it is tried every hour", "dir", d.o.Dir,
+			"err", err)
 	}
 }

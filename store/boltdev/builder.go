@@ -8,7 +8,8 @@ import (
 	bolt "go.etcd.io/bbolt"
 )
 
-// Bounds of one transaction of a builder: its dirty pages are in memory, bbolt splits pages only at its end, and inserts into a page in linear time.
+// Bounds of one transaction of a builder: its dirty pages are in memory, bbolt splits pages only at its end, and
+// inserts into a page in linear time.
 const (
 	buildRecords = 10_000
 	buildBytes   = 4 << 20
@@ -31,14 +32,16 @@ type builder struct {
 	count  int
 }
 
-// newBuilder replaces the file of that name by an empty database. mapSize is that of its map, or 0 for a small one that grows.
+// newBuilder replaces the file of that name by an empty database. mapSize is that of its map, or 0 for a small one that
+// grows.
 func newBuilder(dir *dataDir, name string, mapSize int, summed bool) (*builder, error) {
 	if err := dir.removeFile(name); err != nil {
 		return nil, err
 	}
 	b := &builder{dir: dir, name: name, summed: summed, fill: fillAscending}
 	o := boltOptions()
-	o.InitialMmapSize, o.NoSync = mapSize, true
+	o.InitialMmapSize = mapSize
+	o.NoSync = true
 	o.OpenFile = func(_ string, flag int, _ os.FileMode) (_ *os.File, err error) {
 		b.file, err = dir.openNoFollow(name, flag)
 		return b.file, err
@@ -62,7 +65,8 @@ func (b *builder) bucket(name string) (_ *sink, err error) {
 		if b.tx, err = b.db.Begin(true); err != nil {
 			return nil, err
 		}
-		b.sinks, b.values = map[string]*sink{}, arena{}
+		b.sinks = map[string]*sink{}
+		b.values = arena{}
 	}
 	if b.sinks[name] == nil {
 		s, err := openSink(b.tx, name, b.summed, &b.values)
@@ -87,7 +91,9 @@ func (b *builder) set(bucket string, key, value []byte, lost damages) error {
 // commit ends the transaction, if there is one. It does not flush.
 func (b *builder) commit() error {
 	tx := b.tx
-	b.tx, b.count, b.values = nil, 0, (arena{})
+	b.tx = nil
+	b.count = 0
+	b.values = (arena{})
 	if tx == nil {
 		return nil
 	}
@@ -95,8 +101,8 @@ func (b *builder) commit() error {
 	return tx.Commit()
 }
 
-// finish writes the records, so that both meta pages have them, and flushes. Neither meta page gets the transaction number avoid, by which
-// meta.copy could be taken for a description of the new database.
+// finish writes the records, so that both meta pages have them, and flushes. Neither meta page gets the transaction
+// number avoid, by which meta.copy could be taken for a description of the new database.
 func (b *builder) finish(r *records, avoid uint64) error {
 	var txids []uint64
 	for len(txids) < 2 || slices.Contains(txids[len(txids)-2:], avoid) {
@@ -114,7 +120,8 @@ func (b *builder) finish(r *records, avoid uint64) error {
 			return err
 		}
 	}
-	b.db.NoSync, b.db.AllocSize = false, growBytes
+	b.db.NoSync = false
+	b.db.AllocSize = growBytes
 	return errors.Join(giveToOwner(b.dir, b.name), b.file.Sync())
 }
 

@@ -16,7 +16,8 @@ import (
 // damages is a list of damage. The methods that take keys need the ranges of one table, merged.
 type damages []store.Damage
 
-// maxDamages bounds a merged list. Beyond it neighbouring ranges are joined, which refuses more keys but never gives a wrong result.
+// maxDamages bounds a merged list. Beyond it neighbouring ranges are joined, which refuses more keys but never gives a
+// wrong result.
 const maxDamages = 8192
 
 func overlaps(d *store.Damage, keys span) bool {
@@ -55,8 +56,8 @@ func (l damages) merged(more ...store.Damage) damages {
 	return all
 }
 
-// widened is merged for the lost ranges of a running device. A range that takes in new damage takes its cause too: by the cause a caller
-// that has rebuilt the range's records can tell that more have been lost there since.
+// widened is merged for the lost ranges of a running device. A range that takes in new damage takes its cause too: by
+// the cause a caller that has rebuilt the range's records can tell that more have been lost there since.
 func (l damages) widened(more ...store.Damage) damages {
 	all := l.merged(more...)
 	for _, d := range more {
@@ -72,7 +73,9 @@ func (l damages) joined(pairs bool) damages {
 	out := l[:0]
 	for i, d := range l {
 		n := len(out) - 1
-		if n < 0 || !same(&out[n], &d) && !(pairs && i%2 == 1 && out[n].Table == d.Table) {
+		isPair := pairs && i%2 == 1 && out[n].Table == d.Table
+		joins := n >= 0 && (same(&out[n], &d) || isPair)
+		if !joins {
 			out = append(out, d)
 		} else if out[n].To != nil && boltfile.Below(out[n].To, d.To) {
 			out[n].To = d.To
@@ -109,14 +112,15 @@ func (l damages) covering(key []byte) *store.Damage {
 	return nil
 }
 
-// findings is the damage that is in the file, as far as it is known. Once a commit or a rebuild has removed it, what it has cost is in the
-// state's lost ranges.
+// findings is the damage that is in the file, as far as it is known. Once a commit or a rebuild has removed it, what it
+// has cost is in the state's lost ranges.
 type findings struct {
 	mu   sync.Mutex
 	list damages // guarded by mu
 }
 
-// note adds damage that was found in a state, and logs what is new. It returns false if the damage may have been removed since.
+// note adds damage that was found in a state, and logs what is new. It returns false if the damage may have been
+// removed since.
 func (d *Device) note(s *state, found ...store.Damage) bool {
 	d.found.mu.Lock()
 	if s.repairs != d.readers.current.Load().repairs {
@@ -164,13 +168,14 @@ func logDamage(o Options, l damages) {
 		} else {
 			o.Log.Error("damaged records: reading them fails until they are overwritten; to repair, stop the target and run strake check --repair, "+
 				"unless it has replicas",
-				"dir", o.Dir, "table", d.Table, "from", fmt.Sprintf("%x", d.From), "to", fmt.Sprintf("%x", d.To), "cause", d.Cause)
+				"dir", o.Dir, "table", d.Table,
+				"from", fmt.Sprintf("%x", d.From), "to", fmt.Sprintf("%x", d.To), "cause", d.Cause)
 		}
 	}
 }
 
-// Damaged implements store.Verifier. A damaged record leaves the list when the Put or Delete of its key is committed. A wider range stays
-// until ForgetDamage.
+// Damaged implements store.Verifier. A damaged record leaves the list when the Put or Delete of its key is committed. A
+// wider range stays until ForgetDamage.
 func (d *Device) Damaged() []store.Damage {
 	d.found.mu.Lock()
 	s, found := d.readers.current.Load(), d.found.list
@@ -182,8 +187,8 @@ func (d *Device) Damaged() []store.Damage {
 	return all
 }
 
-// ForgetDamage commits what is published and then drops the lost ranges: keys that are missing in them count as absent from now on.
-// It is durable when it returns. Damage that is still in the file stays; Salvage removes that.
+// ForgetDamage commits what is published and then drops the lost ranges: keys that are missing in them count as absent
+// from now on. It is durable when it returns. Damage that is still in the file stays; Salvage removes that.
 func (d *Device) ForgetDamage() error {
 	if err := d.WaitStored(context.Background(), d.Last()); err != nil {
 		return err

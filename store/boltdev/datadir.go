@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 )
 
-// dataDir is an open data directory. All files are created, renamed and removed through it, never by the directory's path:
-// when a disk that hung wakes up, the path may lead to its replacement.
+// dataDir is an open data directory. All files are created, renamed and removed through it, never by the directory's
+// path: when a disk that hung wakes up, the path may lead to its replacement.
 type dataDir struct {
 	*os.Root
 	// file is the directory itself, for locks and flushes.
@@ -35,7 +35,8 @@ func (d *dataDir) Close() error { return errors.Join(d.file.Close(), d.Root.Clos
 // path is a file's name for messages.
 func (d *dataDir) path(name string) string { return filepath.Join(d.Name(), name) }
 
-// openNoFollow is OpenFile for a name that must be no symbolic link. os.Root would follow one that stays inside the directory.
+// openNoFollow is OpenFile for a name that must be no symbolic link. os.Root would follow one that stays inside the
+// directory.
 func (d *dataDir) openNoFollow(name string, flag int) (*os.File, error) {
 	fd, err := openat(d.file, name, flag)
 	if err != nil {

@@ -2,8 +2,8 @@ package boltdev
 
 import "golang.org/x/sys/unix"
 
-// Disk has the system calls by which a device learns its room and flushes its objects. A simulation replaces them, to fill a disk
-// and to lose what was not flushed.
+// Disk has the system calls by which a device learns its room and flushes its objects. A simulation replaces them, to
+// fill a disk and to lose what was not flushed.
 type Disk interface {
 	Statfs(dir string, st *unix.Statfs_t) error
 	Fdatasync(fd int) error

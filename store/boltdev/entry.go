@@ -13,8 +13,8 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// Entry is what a run of transactions has changed, as puts and deletes. Applying it to any state from Previous to Last gives the state
-// of Last. Big-endian:
+// Entry is what a run of transactions has changed, as puts and deletes. Applying it to any state from Previous to Last
+// gives the state of Last. Big-endian:
 //
 //	 0  8  Previous
 //	 8  8  Last
@@ -42,10 +42,12 @@ func (e Entry) Last() store.Transno { return store.Transno(binary.BigEndian.Uint
 // Records shares the entry's memory.
 func (e Entry) Records() Records { return Records(e[entryFixed:]) }
 
-// Records are the table, put and delete records of a backup (backupformat.go). Tables go by name, so that replicas may run different versions.
+// Records are the table, put and delete records of a backup (backupformat.go). Tables go by name, so that replicas may
+// run different versions.
 type Records []byte
 
-// Each calls fn for the puts and deletes in order, until that fails. value is nil for a delete. Key and value are valid during the call.
+// Each calls fn for the puts and deletes in order, until that fails. value is nil for a delete. Key and value are valid
+// during the call.
 func (r Records) Each(fn func(table string, key, value []byte) error) error {
 	in := recordReader{in: bufio.NewReaderSize(bytes.NewReader(r), min(len(r), 64<<10))}
 	var tables [256]string
@@ -55,7 +57,7 @@ func (r Records) Each(fn func(table string, key, value []byte) error) error {
 		case err != nil:
 		case rec.kind == recTable:
 			tables[rec.table] = string(rec.key)
-		case rec.kind != recPut && rec.kind != recDelete || tables[rec.table] == "":
+		case (rec.kind != recPut && rec.kind != recDelete) || tables[rec.table] == "":
 			err = fmt.Errorf("boltdev: a record of kind %d for table %d has no place among changes", rec.kind, rec.table)
 		default:
 			err = fn(tables[rec.table], rec.key, rec.putValue())
@@ -80,7 +82,8 @@ func newEntryWriter(previous, last store.Transno, size int) *entryWriter {
 // add appends a put, or with a nil value a delete.
 func (w *entryWriter) add(t store.Table, name string, key, value []byte) {
 	if !w.named[t] {
-		w.entry, w.named[t] = appendTable(w.entry, t, name), true
+		w.entry = appendTable(w.entry, t, name)
+		w.named[t] = true
 	}
 	if value == nil {
 		w.entry = appendDelete(w.entry, t, key)
@@ -98,9 +101,9 @@ func (d *Device) tableOf(name string) (store.Table, error) {
 	return store.Table(t), nil
 }
 
-// Apply publishes an entry that a majority has flushed, unless the device has it. It waits while the device is crowded or short of room.
-// ErrGap and ctx's
-// error leave the device as it was; others stop it. Precondition: nothing else is published on the device.
+// Apply publishes an entry that a majority has flushed, unless the device has it. It waits while the device is crowded
+// or short of room. ErrGap and ctx's error leave the device as it was; others stop it. Precondition: nothing else is
+// published on the device.
 func (d *Device) Apply(ctx context.Context, e Entry) error {
 	switch {
 	case e.Last() <= d.Last():
@@ -138,7 +141,8 @@ func (d *Device) Apply(ctx context.Context, e Entry) error {
 		return d.Err()
 	}
 	if l.first == 0 {
-		l.first, l.begun = d.Last()+1, time.Now()
+		l.first = d.Last() + 1
+		l.begun = time.Now()
 		d.poke()
 	}
 	d.following = true

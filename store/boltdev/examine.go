@@ -25,7 +25,8 @@ type examined struct {
 	copy  copied
 	// vouched says that meta.copy describes this very commit.
 	vouched bool
-	// found is what is wrong, as far as a start looks. rebuild says that it takes a rebuild before anything can be written.
+	// found is what is wrong, as far as a start looks. rebuild says that it takes a rebuild before anything can be
+	// written.
 	found   damages
 	rebuild bool
 	// fellBack says that the rollback was found now, and is not noted in the database yet.
@@ -34,7 +35,8 @@ type examined struct {
 	partial bool
 }
 
-// surveyPages is the size up to which a start reads all of a database that meta.copy does not vouch for. Of a larger one it reads the branches.
+// surveyPages is the size up to which a start reads all of a database that meta.copy does not vouch for. Of a larger
+// one it reads the branches.
 const surveyPages = 64 << 20 / pageBytes
 
 // examine reads what a start needs, and changes nothing. Its errors are Open's. The caller closes the result.
@@ -141,10 +143,13 @@ func (x *examined) examineRecords() error {
 	return x.match()
 }
 
-// useCommit reads the list of free pages and the catalog of a commit. It returns a flaw if buckets may be missing from the catalog.
+// useCommit reads the list of free pages and the catalog of a commit. It returns a flaw if buckets may be missing from
+// the catalog.
 func (x *examined) useCommit(m boltfile.Meta) error {
 	last := x.copy.last
-	x.meta, x.pages, x.vouched = m, x.pager(), last != nil && last.meta == m
+	x.meta = m
+	x.pages = x.pager()
+	x.vouched = last != nil && last.meta == m
 	x.pages.Count = min(x.pages.Count, m.Pages)
 	var err error
 	if x.catalog, _, err = boltfile.ReadCatalog(x.pages, m.Root); err == nil && x.vouched && x.contradicts(last.catalog) {
@@ -152,7 +157,9 @@ func (x *examined) useCommit(m boltfile.Meta) error {
 	}
 	x.freePages, x.pages.Free, err = x.pages.ReadFreelist(m)
 	if err == nil && x.vouched && boltfile.Checksum(x.freePages) != last.freeSum {
-		x.freePages, x.pages.Free, err = nil, nil, boltfile.Flaw("fails its checksum")
+		x.freePages = nil
+		x.pages.Free = nil
+		err = boltfile.Flaw("fails its checksum")
 	}
 	if boltfile.IsFlaw(err) {
 		x.notice(true, "the list of free pages of %s %v", dbName, err)
@@ -163,15 +170,17 @@ func (x *examined) useCommit(m boltfile.Meta) error {
 		return err
 	}
 	x.catalog, _, err = boltfile.ReadCatalog(x.pages, m.Root)
-	if x.vouched && (boltfile.IsFlaw(err) || err == nil && !bytes.Equal(x.catalog, last.catalog)) {
+	differs := x.vouched && err == nil && !bytes.Equal(x.catalog, last.catalog)
+	if x.vouched && (boltfile.IsFlaw(err) || differs) {
 		x.notice(true, "the root page of %s is damaged; %s has a good copy", dbName, copyName)
-		x.catalog, err = last.catalog, nil
+		x.catalog = last.catalog
+		err = nil
 	}
 	return err
 }
 
-// contradicts reports whether the device's own records pass their checksums and are not those of a copy. The copy is then of another
-// database, which happens to have the same meta page.
+// contradicts reports whether the device's own records pass their checksums and are not those of a copy. The copy is
+// then of another database, which happens to have the same meta page.
 func (x *examined) contradicts(copy boltfile.Catalog) bool {
 	return slices.ContainsFunc([]string{bucketDevice, bucketLabel}, func(name string) bool {
 		t := x.bucket(name)
@@ -181,11 +190,13 @@ func (x *examined) contradicts(copy boltfile.Catalog) bool {
 		other, otherErr := readBucket(t)
 		delete(own.values, keyFormat)
 		delete(other.values, keyFormat)
-		return err == nil && otherErr == nil && len(own.damage) == 0 && len(own.values) > 0 && !maps.EqualFunc(own.values, other.values, bytes.Equal)
+		return err == nil && otherErr == nil && len(own.damage) == 0 && len(own.values) > 0 &&
+			!maps.EqualFunc(own.values, other.values, bytes.Equal)
 	})
 }
 
-// readRecords reads the buckets device and label, and returns what is damaged in them. It fails for a format that it does not know.
+// readRecords reads the buckets device and label, and returns what is damaged in them. It fails for a format that it
+// does not know.
 func (x *examined) readRecords() (deviceDamage, labelDamage damages, err error) {
 	var device, label smallBucket
 	read := func(summed bool) (err error) {
@@ -195,17 +206,22 @@ func (x *examined) readRecords() (deviceDamage, labelDamage damages, err error) 
 		}
 		return err
 	}
-	// The format does not tell whether records have checksums: an upgraded database gains them later. One record that passes does.
+	// The format does not tell whether records have checksums: an upgraded database gains them later. One record that
+	// passes does.
 	err = read(true)
 	if err == nil && device.values[keyStarts] == nil && device.values[keyCommitted] == nil && len(label.values) == 0 {
-		if err = read(false); err == nil && len(device.values[keyStarts]) != 8 && x.copy.identity != nil && x.copy.identity.Summed {
+		if err = read(false); err == nil && len(device.values[keyStarts]) != 8 && x.copy.identity != nil &&
+			x.copy.identity.Summed {
 			err = read(true)
 		}
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	x.records = records{format: device.number(keyFormat), starts: device.number(keyStarts), committed: store.Transno(device.number(keyCommitted))}
+	x.records = records{
+		format: device.number(keyFormat), starts: device.number(keyStarts),
+		committed: store.Transno(device.number(keyCommitted)),
+	}
 	device.decode(keyRestored, &x.restored, false)
 	device.decode(keyRolledBack, &x.rolledBack, false)
 	label.decode(keyRecord, &x.label, true)
@@ -229,7 +245,8 @@ func (x *examined) readRecords() (deviceDamage, labelDamage damages, err error) 
 func (x *examined) match() error {
 	o := x.o
 	if x.format < formatVersion && !o.ReadOnly && !o.Upgrade {
-		return fmt.Errorf("%w: it has format %d, this program writes %d: see strake upgrade --help", ErrFormat, x.format, formatVersion)
+		return fmt.Errorf("%w: it has format %d, this program writes %d: see strake upgrade --help",
+			ErrFormat, x.format, formatVersion)
 	}
 	if want := o.Label.FSName; want != "" && want != x.label.FSName {
 		return fmt.Errorf("%w: it belongs to file system %q, not %q", ErrMismatch, x.label.FSName, want)
@@ -245,7 +262,9 @@ func (x *examined) match() error {
 
 // judgeMetas decides whether commits are lost that somebody may have been told of.
 func (x *examined) judgeMetas() {
-	last, txid, bad := x.copy.last, x.meta.TxID, &x.metas
+	last := x.copy.last
+	txid := x.meta.TxID
+	bad := &x.metas
 	switch {
 	case last != nil && last.committed > x.committed:
 		x.rollBack("the newer meta page of %s is damaged, or the file was replaced by an older one", dbName)
@@ -253,18 +272,21 @@ func (x *examined) judgeMetas() {
 	case last != nil && (last.closed || last.meta.TxID == txid+1):
 		x.notice(bad.Unreadable, "a meta page of %s is damaged; the other one has the same records", dbName)
 	case x.copy.exists && bad.MayBeTorn && (bad.TxID == txid+1 || bad.TxID == txid-1):
-		x.o.Log.Warn("a meta page is not valid, as a loss of power during a commit can leave it: the other one is used", "dir", x.o.Dir)
-	case bad.TxID == txid-1 || x.vouched && bad.TxID != txid+1 && !x.mayHaveSuccessor():
+		x.o.Log.Warn("a meta page is not valid, as a loss of power during a commit can leave it: the other one is used",
+			"dir", x.o.Dir)
+	case bad.TxID == txid-1 || (x.vouched && bad.TxID != txid+1 && !x.mayHaveSuccessor()):
 		x.notice(bad.Unreadable, "the older meta page of %s is damaged; nothing is lost", dbName)
 	default:
 		x.rollBack("a meta page of %s is damaged, and may have been the newer one", dbName)
 	}
 }
 
-// mayHaveSuccessor reports whether a later commit has written its root into the pages that this one does not use. meta.copy cannot tell:
-// after a loss of power it may be one commit behind.
+// mayHaveSuccessor reports whether a later commit has written its root into the pages that this one does not use.
+// meta.copy cannot tell: after a loss of power it may be one commit behind.
 func (x *examined) mayHaveSuccessor() bool {
-	_, committed, err := x.newestRoot(func(id uint64) bool { return id >= x.meta.Pages || x.pages.Free == nil || x.pages.Free.Has(id) })
+	_, committed, err := x.newestRoot(func(id uint64) bool {
+		return id >= x.meta.Pages || x.pages.Free == nil || x.pages.Free.Has(id)
+	})
 	return err != nil || committed > x.committed
 }
 
@@ -305,7 +327,8 @@ func (x *examined) readTables() error {
 	x.tables = make([]table, len(names))
 	for i, name := range names {
 		t := &x.tables[i]
-		t.table, t.Tree = name, *x.bucket(bucketOf(name))
+		t.table = name
+		t.Tree = *x.bucket(bucketOf(name))
 		if len(b.damage) > 0 {
 			x.lose(store.Damage{Table: name, Cause: "the list of lost records is damaged: " + b.damage[0].Cause})
 		}
@@ -325,12 +348,14 @@ func (x *examined) readTables() error {
 
 // lose adds ranges that are not in the stored list.
 func (x *examined) lose(ranges ...store.Damage) {
-	x.found, x.lost, x.rebuild = append(x.found, ranges...), x.lost.merged(ranges...), true
+	x.found = append(x.found, ranges...)
+	x.lost = x.lost.merged(ranges...)
+	x.rebuild = true
 	x.bind()
 }
 
-// survey checks what has no checksum unless meta.copy vouches for it: that no page in use is listed as free, where a commit would overwrite
-// it, and that no bucket's root points into the middle of its tree.
+// survey checks what has no checksum unless meta.copy vouches for it: that no page in use is listed as free, where a
+// commit would overwrite it, and that no bucket's root points into the middle of its tree.
 func (x *examined) survey(branchesOnly bool) error {
 	if x.pages.Free == nil {
 		return nil
@@ -354,7 +379,10 @@ func (x *examined) survey(branchesOnly bool) error {
 	strays, err := x.strays(x.pages, seen)
 	for i, leaves := range strays {
 		if len(leaves) > 0 {
-			x.lose(store.Damage{Table: x.tables[i].table, Cause: fmt.Sprintf("page %d of %s is cut off from its table", leaves[0].id, dbName)})
+			x.lose(store.Damage{
+				Table: x.tables[i].table,
+				Cause: fmt.Sprintf("page %d of %s is cut off from its table", leaves[0].id, dbName),
+			})
 		}
 	}
 	return err

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// failsDisk tells an error of the whole disk from that of one block or file. It stops the device for the first kind, so that clients wait
-// for the target instead of getting EIO, and nothing is recorded as damaged.
+// failsDisk tells an error of the whole disk from that of one block or file. It stops the device for the first kind, so
+// that clients wait for the target instead of getting EIO, and nothing is recorded as damaged.
 func (o *objects) failsDisk(what string, err error) bool {
 	dead := errors.Is(err, unix.EIO) && unix.Fsync(int(o.root.Fd())) != nil
 	if o.d.o.ReadOnly || (!dead && !errors.Is(err, unix.EROFS)) {
@@ -18,8 +18,9 @@ func (o *objects) failsDisk(what string, err error) bool {
 	return true
 }
 
-// pastOldError repeats a flush that has failed. The kernel keeps a write error until somebody has seen it, so the first flush of a start may
-// report one of an earlier start. Precondition: this start has written nothing there, and will not trust the page cache.
+// pastOldError repeats a flush that has failed. The kernel keeps a write error until somebody has seen it, so the first
+// flush of a start may report one of an earlier start. Precondition: this start has written nothing there, and will not
+// trust the page cache.
 func pastOldError(flush func() error) error {
 	if flush() == nil {
 		return nil
@@ -27,7 +28,8 @@ func pastOldError(flush func() error) error {
 	return flush()
 }
 
-// DropCache makes the next reads of the object come from the disk. A failed write-back leaves clean pages that no later flush writes.
+// DropCache makes the next reads of the object come from the disk. A failed write-back leaves clean pages that no later
+// flush writes.
 // Precondition: this start has not written the object.
 func (h *handle) DropCache() error {
 	if err := h.use(); err != nil {
@@ -44,8 +46,8 @@ func (h *handle) DropCache() error {
 	return h.o.d.Err()
 }
 
-// CloseUnused is Close for a start that has failed. If nothing was published it gives the start count back, which a service that fails
-// every few seconds would use up within weeks. Precondition: nobody has been told Starts.
+// CloseUnused is Close for a start that has failed. If nothing was published it gives the start count back, which a
+// service that fails every few seconds would use up within weeks. Precondition: nobody has been told Starts.
 func (d *Device) CloseUnused() error {
 	d.mu.Lock()
 	unused := d.Last() < d.firstOfStart

@@ -8,8 +8,8 @@ import (
 	"github.com/strakefs/strake/store/internal/boltfile"
 )
 
-// errUnsound means that a write transaction would touch a damaged page. bbolt would crash on it, or copy the damage into new pages
-// where it no longer shows. The transaction is given up, and repeated after a rebuild.
+// errUnsound means that a write transaction would touch a damaged page. bbolt would crash on it, or copy the damage
+// into new pages where it no longer shows. The transaction is given up, and repeated after a rebuild.
 var errUnsound = errors.New("a commit has met a damaged page")
 
 // guard changes one bucket. Before bbolt gets a key, the guard has every page checked that bbolt may rewrite for it.
@@ -52,7 +52,8 @@ func (g *guard) enter(key []byte) error {
 	return nil
 }
 
-// dropDamaged removes the records of a sound leaf that fail their checksums, and adds what they may have been to the lost ranges.
+// dropDamaged removes the records of a sound leaf that fail their checksums, and adds what they may have been to the
+// lost ranges.
 func (g *guard) dropDamaged(keys [][]byte) error {
 	if g.table == "" {
 		return g.unsound()
@@ -85,7 +86,8 @@ func (g *guard) lost() damages {
 	return g.w.lost.of(g.table)
 }
 
-// get returns the value that key had before the transaction, nil if there was none. known is false if it is damaged or may have been lost.
+// get returns the value that key had before the transaction, nil if there was none. known is false if it is damaged or
+// may have been lost.
 func (g *guard) get(key []byte) (value []byte, known bool, err error) {
 	i, err := g.find(key)
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 
 // Log is the replicated log as a device that leads sees it (doc.go, "Replication").
 type Log interface {
-	// Append returns when a majority of the replicas has flushed the entry, which belongs to the log from then on. An error stops the
-	// device. There is one call at a time.
+	// Append returns when a majority of the replicas has flushed the entry, which belongs to the log from then on. An
+	// error stops the device. There is one call at a time.
 	Append(Entry) error
 	// Full reports whether too few replicas have more room than their reserve. It must not wait.
 	Full() bool
@@ -24,8 +24,8 @@ type Log interface {
 	Alone() bool
 }
 
-// logEntryBytes is how much may be published before an entry is made although nobody waits for it. Small entries keep an fsync from waiting
-// behind a whole txg.
+// logEntryBytes is how much may be published before an entry is made although nobody waits for it. Small entries keep
+// an fsync from waiting behind a whole txg.
 const logEntryBytes = 2 << 20
 
 // leader is the part of a device that turns what is published into log entries.
@@ -46,12 +46,13 @@ type changedKey struct {
 	entry *entry
 }
 
-// Lead makes the device commit through a log from now on. starts is the start count of its transnos; it is Starts on a device that is in
-// use. Precondition: the device does not lead yet, and no Apply runs or follows.
+// Lead makes the device commit through a log from now on. starts is the start count of its transnos; it is Starts on a
+// device that is in use. Precondition: the device does not lead yet, and no Apply runs or follows.
 func (d *Device) Lead(log Log, starts uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.firstOfStart, d.following = store.Transno(starts<<store.CountBits|1), false
+	d.firstOfStart = store.Transno(starts<<store.CountBits | 1)
+	d.following = false
 	ld := &leader{log: log, wake: make(chan struct{}, 1), ended: make(chan struct{}), cut: d.Committed()}
 	if ld.cut < d.Last() { // The first entry has all that was published and not committed.
 		for _, l := range slices.Backward(d.view.Load().layers) {
@@ -85,7 +86,8 @@ func (d *Device) Drain(ctx context.Context) error {
 // Abandon stops the device and discards what its database does not hold yet. Close must follow.
 func (d *Device) Abandon() { d.stop(nil) }
 
-// stepDownIfReplaceable stops a leader that has met damage, before anybody is told of it, if another replica has the records.
+// stepDownIfReplaceable stops a leader that has met damage, before anybody is told of it, if another replica has the
+// records.
 func (d *Device) stepDownIfReplaceable() {
 	if ld := d.leader.Load(); ld != nil && ld.log.Replaceable() {
 		d.Abandon()
@@ -111,9 +113,13 @@ func (d *Device) stepDownForRoom() bool {
 	return true
 }
 
-// noteLocked enters a key that transaction n changes. old is what the open layer had of it before, or nil. A nil leader does nothing.
+// noteLocked enters a key that transaction n changes. old is what the open layer had of it before, or nil. A nil leader
+// does nothing.
 func (ld *leader) noteLocked(n store.Transno, s *store.Step, e *entry, old *version) {
-	if ld == nil || old != nil && old.n > ld.cut {
+	if ld == nil {
+		return
+	}
+	if isNoted := old != nil && old.n > ld.cut; isNoted {
 		return
 	}
 	ld.changed = append(ld.changed, changedKey{s.Table, e})
@@ -156,8 +162,11 @@ func (d *Device) appender(ld *leader) {
 			d.mu.Unlock()
 			continue
 		}
-		w, changed := newEntryWriter(ld.cut, d.Last(), ld.bytes), ld.changed
-		ld.cut, ld.changed, ld.bytes = d.Last(), spare, 0
+		w := newEntryWriter(ld.cut, d.Last(), ld.bytes)
+		changed := ld.changed
+		ld.cut = d.Last()
+		ld.changed = spare
+		ld.bytes = 0
 		d.mu.Unlock()
 		if err := errors.Join(d.fault("commit"), d.encode(e, w, changed)); err != nil {
 			d.stop(fmt.Errorf("log entry of transnos up to %#x: %w", uint64(w.entry.Last()), err))
@@ -189,7 +198,8 @@ func (d *Device) encode(e *env.Env, w *entryWriter, changed []changedKey) error 
 		}
 		switch {
 		case errors.Is(err, store.ErrDamaged) && d.leader.Load().log.Alone():
-			// The key stays damaged, as it does without a log. Another replica would keep the old value, and take it for current.
+			// The key stays damaged, as it does without a log. Another replica would keep the old value, and take it
+			// for current.
 		case err != nil && !errors.Is(err, store.ErrNotFound):
 			return err
 		default:

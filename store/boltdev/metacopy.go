@@ -14,13 +14,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The file meta.copy has a second copy of what the database cannot do without, and what bbolt has no checksum for. It has up to three parts, each
-// framed by its crc32c (4) and its length (4). Numbers are big-endian.
+// The file meta.copy has a second copy of what the database cannot do without, and what bbolt has no checksum for. It
+// has up to three parts, each framed by its crc32c (4) and its length (4). Numbers are big-endian.
 //
 // At 0 is the identity, as JSON. It is on disk before a start gives its first transno.
 //
-// At 4096 is the last commit. It is written when that commit is on disk, before anybody is told, and is not flushed: after a loss of power
-// it may be older or torn, but it is never ahead of the database.
+// At 4096 is the last commit. It is written when that commit is on disk, before anybody is told, and is not flushed:
+// after a loss of power it may be older or torn, but it is never ahead of the database.
 //
 //	 0  8  the meta page's root page
 //	 8  8  its list of free pages
@@ -32,8 +32,8 @@ import (
 //	52  1  1 if the device was closed then, and this was flushed
 //	53     the catalog
 //
-// A Close adds the pages of the list of free pages, if they fit into copyMaxBytes. Without that list, the leaves below a damaged branch page
-// cannot be told from their older versions.
+// A Close adds the pages of the list of free pages, if they fit into copyMaxBytes. Without that list, the leaves below
+// a damaged branch page cannot be told from their older versions.
 const (
 	lastCommitOffset = 4096
 	lastCommitFixed  = 53
@@ -99,7 +99,10 @@ func decodeCopy(b []byte) copied {
 	rest := b[min(len(b), lastCommitOffset):]
 	if b = unframe(rest); len(b) >= lastCommitFixed {
 		c.last = &lastCommit{
-			meta:      boltfile.Meta{PageSize: pageBytes, Root: be.Uint64(b), Freelist: be.Uint64(b[8:]), Pages: be.Uint64(b[16:]), TxID: be.Uint64(b[24:])},
+			meta: boltfile.Meta{
+				PageSize: pageBytes, Root: be.Uint64(b), Freelist: be.Uint64(b[8:]), Pages: be.Uint64(b[16:]),
+				TxID: be.Uint64(b[24:]),
+			},
 			committed: store.Transno(be.Uint64(b[32:])), before: time.Unix(0, int64(be.Uint64(b[40:]))),
 			freeSum: be.Uint32(b[48:]), closed: b[52] == 1, catalog: b[lastCommitFixed:],
 		}
@@ -133,7 +136,8 @@ func framed(b []byte) []byte {
 type metaCopy struct {
 	o    Options
 	file *os.File // nil before the first save, and while there is no room
-	// committed is the highest transno that the database is known to have had. at is when it got that, and before when it got the one before.
+	// committed is the highest transno that the database is known to have had. at is when it got that, and before when
+	// it got the one before.
 	committed  store.Transno
 	at, before time.Time
 	buf        []byte
@@ -141,7 +145,9 @@ type metaCopy struct {
 
 func (c *metaCopy) writeLast(s *state, closed bool) error {
 	if s.committed > c.committed {
-		c.committed, c.before, c.at = s.committed, c.at, time.Now()
+		c.committed = s.committed
+		c.before = c.at
+		c.at = time.Now()
 	}
 	b := append(c.buf[:0], make([]byte, frameBytes)...)
 	for _, n := range [...]uint64{s.meta.Root, s.meta.Freelist, s.meta.Pages, s.meta.TxID, uint64(c.committed), uint64(c.before.UnixNano())} {
@@ -166,7 +172,8 @@ func (c *metaCopy) noteCommit(s *state) {
 	}
 }
 
-// save writes and flushes all parts. If that fails it removes the file, which could else be taken for current; the device works without it.
+// save writes and flushes all parts. If that fails it removes the file, which could else be taken for current; the
+// device works without it.
 func (c *metaCopy) save(s *state, closed bool) error {
 	err := c.write(s, closed)
 	if err == nil {
@@ -197,7 +204,8 @@ func (c *metaCopy) write(s *state, closed bool) (err error) {
 		return err
 	}
 	if at := lastCommitOffset + len(c.buf); closed && at+frameBytes+len(s.freePages) <= copyMaxBytes {
-		_, _ = c.file.WriteAt(framed(append(make([]byte, frameBytes), s.freePages...)), int64(at)) // On a full disk the other parts do without.
+		// On a full disk the other parts do without.
+		_, _ = c.file.WriteAt(framed(append(make([]byte, frameBytes), s.freePages...)), int64(at))
 	}
 	return c.file.Sync()
 }

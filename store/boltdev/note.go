@@ -16,7 +16,8 @@ func (h *handle) Note(b []byte) (n int) {
 // SetNote implements store.Annotated.
 func (h *handle) SetNote(b []byte) {
 	if h.use() == nil {
-		_ = retry(func() error { return unix.Fsetxattr(h.f.fd, noteAttribute, b, 0) }) // The disk may be full, or have no extended attributes.
+		// The disk may be full, or have no extended attributes.
+		_ = retry(func() error { return unix.Fsetxattr(h.f.fd, noteAttribute, b, 0) })
 	}
 }
 
@@ -31,7 +32,9 @@ func (h *handle) RemoveNote() error {
 	case unix.ENODATA, unix.EOPNOTSUPP:
 		return nil
 	default:
-		if _, unread := unix.Fgetxattr(h.f.fd, noteAttribute, nil); unread == unix.ENODATA || unread == err && err != unix.EIO {
+		_, unread := unix.Fgetxattr(h.f.fd, noteAttribute, nil)
+		refusesBoth := unread == err && err != unix.EIO
+		if unread == unix.ENODATA || refusesBoth {
 			return nil // The host does not allow extended attributes.
 		}
 		return h.wrap("remove the note of", err)

@@ -298,7 +298,7 @@ func start(o Options) (*Device, error) {
 	d.stored.Store(uint64(x.committed))
 	d.readers.d = d
 	d.readers.current.Store(x.state)
-	d.takeFigures(x.state)
+	d.updateMetrics(x.state)
 	d.open = newLayer(len(o.Specs))
 	d.setViewLocked()
 	if err := d.begin(); err != nil {

@@ -35,7 +35,10 @@ func rebuild(dir *dataDir, from *state, trusted bool, mapSize int, avoid uint64)
 	if err != nil {
 		return nil, err
 	}
-	r := &rebuilding{builder: b, from: from, pages: from.pages.Unmapped(), trusted: trusted, records: from.records, seen: boltfile.PageSet{}}
+	r := &rebuilding{
+		builder: b, from: from, pages: from.pages.Unmapped(), trusted: trusted, records: from.records,
+		seen: boltfile.PageSet{},
+	}
 	r.records.format = formatVersion
 	if err = r.run(); err == nil {
 		err = b.finish(&r.records, avoid)
@@ -92,8 +95,8 @@ type stray struct {
 	first, last []byte
 }
 
-// strays returns, by table, the leaves that are neither seen nor free. Those are in use, below a pointer that is lost. Checksums tell
-// whose they are.
+// strays returns, by table, the leaves that are neither seen nor free. Those are in use, below a pointer that is lost.
+// Checksums tell whose they are.
 func (s *state) strays(pages *boltfile.Pager, seen boltfile.PageSet) ([][]stray, error) {
 	all := make([][]stray, len(s.tables))
 	for id := uint64(2); s.summed && pages.Free != nil && id < pages.Count; id++ {
@@ -138,8 +141,9 @@ func (s *state) owner(p boltfile.Page) (int, stray) {
 
 // adopt copies the records of stray leaves that lie in lost ranges.
 //
-// If a page is both in use and listed as free, either the pointer is damaged or the list. In the second case one stray is really an old
-// free page. Unless the list is trusted, leaves that compete for the same keys are therefore all left out.
+// If a page is both in use and listed as free, either the pointer is damaged or the list. In the second case one stray
+// is really an old free page. Unless the list is trusted, leaves that compete for the same keys are therefore all left
+// out.
 func (r *rebuilding) adopt() error {
 	if len(r.records.lost) == 0 {
 		return nil
@@ -149,7 +153,8 @@ func (r *rebuilding) adopt() error {
 		return err
 	}
 	for _, id := range r.conflicts {
-		if p, err := (&boltfile.Pager{File: r.pages.File, Count: r.pages.Count}).Load(id); err == nil && p.Leaf() && !r.trusted {
+		if p, err := (&boltfile.Pager{File: r.pages.File, Count: r.pages.Count}).Load(id); err == nil && p.Leaf() &&
+			!r.trusted {
 			if t, leaf := r.from.owner(p); t >= 0 {
 				strays[t] = append(strays[t], leaf)
 			}
@@ -159,7 +164,8 @@ func (r *rebuilding) adopt() error {
 		slices.SortFunc(leaves, func(a, b stray) int { return bytes.Compare(a.first, b.first) })
 		var reached []byte
 		for i, leaf := range leaves {
-			alone := bytes.Compare(reached, leaf.first) < 0 && (i+1 == len(leaves) || bytes.Compare(leaf.last, leaves[i+1].first) < 0)
+			alone := bytes.Compare(reached, leaf.first) < 0 &&
+				(i+1 == len(leaves) || bytes.Compare(leaf.last, leaves[i+1].first) < 0)
 			if bytes.Compare(leaf.last, reached) > 0 {
 				reached = leaf.last
 			}
@@ -198,16 +204,19 @@ func availBytes(dir string) int64 {
 	return int64(st.Bavail) * st.Bsize
 }
 
-// keepOriginal gives the damaged database a second name, if the disk has room to spare, and returns its path. It replaces an earlier one.
+// keepOriginal gives the damaged database a second name, if the disk has room to spare, and returns its path. It
+// replaces an earlier one.
 func keepOriginal(o Options, sizeBytes int64) string {
 	path := filepath.Join(o.Dir, damagedName)
-	if availBytes(o.Dir) < o.Reserve+sizeBytes || o.dir.removeFile(damagedName) != nil || o.dir.Link(dbName, damagedName) != nil {
+	if availBytes(o.Dir) < o.Reserve+sizeBytes || o.dir.removeFile(damagedName) != nil ||
+		o.dir.Link(dbName, damagedName) != nil {
 		return ""
 	}
 	return path
 }
 
-// rebuildLocked replaces the database by a rebuilt one while readers go on. A failure before the rename leaves the device as it was.
+// rebuildLocked replaces the database by a rebuilt one while readers go on. A failure before the rename leaves the
+// device as it was.
 // Precondition: writeMu is held.
 func (d *Device) rebuildLocked(cause error) error {
 	if err := d.Err(); err != nil {
@@ -249,12 +258,14 @@ func mapOf(db *bolt.DB, sizeBytes int64) []byte {
 	return unsafe.Slice((*byte)(unsafe.Add(nil, db.Info().Data)), max(int64(db.MaxSize), sizeBytes))
 }
 
-// installLocked makes a finished database the device's, or discards it. It has the current state's tables, and no journals. A failure
-// from the rename on stops the device. The channel is closed when the old database has been. Precondition: writeMu is held.
+// installLocked makes a finished database the device's, or discards it. It has the current state's tables, and no
+// journals. A failure from the rename on stops the device. The channel is closed when the old database has been.
+// Precondition: writeMu is held.
 func (d *Device) installLocked(b *builder, r records) (<-chan struct{}, error) {
 	current := d.readers.current.Load()
 	s := current.successor()
-	s.records, s.summed = r, true
+	s.records = r
+	s.summed = true
 	s.repairs++
 	for i := range s.tables {
 		s.tables[i].sweeper = sweeper{}

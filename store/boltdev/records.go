@@ -98,8 +98,8 @@ func (d *Device) SetLabel(l Label) error {
 	return d.change("label", func(r *records) { r.label = l })
 }
 
-// RestoredFrom says that the device was restored from a backup, of which time and up to which transno, and that the target
-// on it has not taken note yet (TakenNote). On an MDT it also reports what RolledBack does.
+// RestoredFrom says that the device was restored from a backup, of which time and up to which transno, and that the
+// target on it has not taken note yet (TakenNote). On an MDT it also reports what RolledBack does.
 func (d *Device) RestoredFrom() (Restored, bool) {
 	s := d.readers.current.Load()
 	switch {
@@ -111,8 +111,9 @@ func (d *Device) RestoredFrom() (Restored, bool) {
 	return Restored{}, false
 }
 
-// RolledBack says that the database has lost commits that it may have reported, and that the target has not taken note yet (TakenNote).
-// Transno is the last one that is left. Made is about when that was committed, or else when the loss was found.
+// RolledBack says that the database has lost commits that it may have reported, and that the target has not taken note
+// yet (TakenNote). Transno is the last one that is left. Made is about when that was committed, or else when the loss
+// was found.
 func (d *Device) RolledBack() (Restored, bool) {
 	if note := d.readers.current.Load().rolledBack; note != nil {
 		return *note, true
@@ -122,7 +123,10 @@ func (d *Device) RolledBack() (Restored, bool) {
 
 // TakenNote forgets that the device was restored or rolled back. It is durable when TakenNote returns.
 func (d *Device) TakenNote() error {
-	return d.change("restored record", func(r *records) { r.restored, r.rolledBack = nil, nil })
+	return d.change("restored record", func(r *records) {
+		r.restored = nil
+		r.rolledBack = nil
+	})
 }
 
 // change changes the records. A failure stops the device.

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file lets the database outgrow its map. bbolt would unmap it under the readers, who use the map without bbolt. So the file is opened a second
-// time with a larger map, and the first one goes with its last reader.
+// This file lets the database outgrow its map. bbolt would unmap it under the readers, who use the map without bbolt.
+// So the file is opened a second time with a larger map, and the first one goes with its last reader.
 
 const (
 	// mapBytes is the address space of a database's first map, which costs nothing else.
@@ -45,11 +45,13 @@ func (m *mapping) left() int64 {
 	return m.bytes.Load() - mapReserve - m.d.dbBytes.Load() + m.d.freeBytes.Load()
 }
 
-// growLocked doubles the map if the commit of l could come near its end. If that fails, the device is full at the end of the map.
+// growLocked doubles the map if the commit of l could come near its end. If that fails, the device is full at the end
+// of the map.
 func (m *mapping) growLocked(l *layer) {
 	d := m.d
 	cost, _ := d.costOf(l, d.dbBytes.Load())
-	need, size := d.dbBytes.Load()+cost+2*growBytes, m.bytes.Load()
+	need := d.dbBytes.Load() + cost + 2*growBytes
+	size := m.bytes.Load()
 	if need+min(2*mapReserve, size/4) <= size || d.writeFailed {
 		return
 	}
@@ -116,12 +118,16 @@ func (m *mapping) reopenLocked(size int) (*bolt.DB, *os.File, error) {
 
 func lockDatabase(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
 
-// switchLocked makes db the device's database, and s its current state. The channel is closed when the old database has been.
+// switchLocked makes db the device's database, and s its current state. The channel is closed when the old database has
+// been.
 // Precondition: nameMu is held.
 func (m *mapping) switchLocked(db *bolt.DB, file *os.File, s *state) <-chan struct{} {
 	d := m.d
-	old, oldFile, broken := d.db.Swap(db), d.file, d.broken
-	d.file, d.broken = file, false
+	old := d.db.Swap(db)
+	oldFile := d.file
+	broken := d.broken
+	d.file = file
+	d.broken = false
 	m.bytes.Store(int64(db.MaxSize))
 	d.showLocked(s)
 	closed := make(chan struct{})

@@ -20,10 +20,11 @@ import (
 //   - The database's part lies behind its last page, allocated without changing the file's size. Commits grow into it.
 //   - An OST's commits are small. It holds most in the empty file "reserve", which it removes when a replay or a commit finds the disk full.
 //
-// Invariant: a commit begins only when the pages that it may add are allocated. Until then it waits, and the device is stalled.
+// Invariant: a commit begins only when the pages that it may add are allocated. Until then it waits, and the device is
+// stalled.
 //
-// A file system without fallocate(2) holds nothing, and one that copies on write does not keep the promise. There a commit can still
-// meet a full disk, which stops the device.
+// A file system without fallocate(2) holds nothing, and one that copies on write does not keep the promise. There a
+// commit can still meet a full disk, which stops the device.
 
 const reserveName = "reserve"
 
@@ -54,8 +55,9 @@ type reservation struct {
 	mu sync.Mutex // held while the file "reserve" is made or removed
 }
 
-// holdDatabase allocates need bytes behind the last page of a database of size bytes, and beyond that as much of the held part as there
-// is room for. It reports whether a commit may add need bytes. The caller is the only writer of the database.
+// holdDatabase allocates need bytes behind the last page of a database of size bytes, and beyond that as much of the
+// held part as there is room for. It reports whether a commit may add need bytes. The caller is the only writer of the
+// database.
 func (r *reservation) holdDatabase(file *os.File, size, need int64) bool {
 	want := r.space.holdBytes()
 	if r.space.objects {
@@ -105,7 +107,8 @@ func (r *reservation) extend(end int64) bool {
 
 func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
-// holdFile makes an OST's file "reserve" if it is missing and there is room. The caller is the only writer of the database.
+// holdFile makes an OST's file "reserve" if it is missing and there is room. The caller is the only writer of the
+// database.
 func (r *reservation) holdFile() {
 	want := r.space.holdBytes()
 	if r.unsupported || !r.space.objects || r.space.held.fileBytes.Load() > 0 || r.isReplaying() || r.stalled.Load() > 0 {
@@ -151,7 +154,8 @@ func (r *reservation) awaitRoom(what string, try func() bool) error {
 	}
 	r.stalled.Add(1)
 	defer r.stalled.Add(-1)
-	r.log.Error("the disk is full: the target waits, and goes on by itself once you make room on that disk", "dir", r.path, "waiting", what)
+	r.log.Error("the disk is full: the target waits, and goes on by itself once you make room on that disk", "dir", r.path,
+		"waiting", what)
 	for {
 		time.Sleep(roomEvery)
 		if try() {
@@ -184,8 +188,8 @@ func (r *reservation) hasOverdraft(id fid.ObjectID) bool {
 // isOpenTo reports whether writes to an object may use the reserve now.
 func (r *reservation) isOpenTo(id fid.ObjectID) bool { return r.isReplaying() || r.hasOverdraft(id) }
 
-// repeatWhileFull repeats a system call that has failed with err for as long as the disk is full, if the reserve is open to its object.
-// Any other error it returns as it is.
+// repeatWhileFull repeats a system call that has failed with err for as long as the disk is full, if the reserve is
+// open to its object. Any other error it returns as it is.
 func (r *reservation) repeatWhileFull(id fid.ObjectID, err error, call func() error) error {
 	if isFull(err) && r.isOpenTo(id) {
 		_ = r.awaitRoom("replay or truncate", func() bool { // If it gives up, err is the last call's.
@@ -233,6 +237,6 @@ func (d *Device) awaitCommitRoom(l *layer) error {
 // Stalled reports whether a commit, a replay or an overdraft waits for room on the disk.
 func (d *Device) Stalled() bool { return d.reservation.stalled.Load() > 0 }
 
-// SetReplaying gives the device a function that reports whether the target replays its clients' requests now. While it does, writes to
-// objects may use the reserve, and wait for room instead of failing.
+// SetReplaying gives the device a function that reports whether the target replays its clients' requests now. While it
+// does, writes to objects may use the reserve, and wait for room instead of failing.
 func (d *Device) SetReplaying(replaying func() bool) { d.reservation.replaying.Store(&replaying) }

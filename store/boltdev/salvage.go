@@ -14,7 +14,8 @@ import (
 
 // Salvaged tells what Salvage has done.
 type Salvaged struct {
-	// Lost is the ranges that may have lost records, now or earlier. Keys that are missing in them give ErrDamaged until ForgetDamage.
+	// Lost is the ranges that may have lost records, now or earlier. Keys that are missing in them give ErrDamaged
+	// until ForgetDamage.
 	Lost []store.Damage
 	// Repaired is the damage outside the tables.
 	Repaired []store.Damage
@@ -41,8 +42,9 @@ func ReadLabel(dir string) (l Label, err error) {
 	return l, err
 }
 
-// Salvage rebuilds the database of a stopped target from all that can be read, in the newest format. specs are the target's tables. It needs
-// room for a second database. After a crash or an error the directory has the old database or the new one.
+// Salvage rebuilds the database of a stopped target from all that can be read, in the newest format. specs are the
+// target's tables. It needs room for a second database. After a crash or an error the directory has the old database or
+// the new one.
 //
 // It fails with ErrCorrupt if both copies of the label are lost, or an MDT's whole database: only a backup helps then.
 func Salvage(dir string, specs []store.Spec) (result Salvaged, err error) {
@@ -55,10 +57,14 @@ func Salvage(dir string, specs []store.Spec) (result Salvaged, err error) {
 	return result, err
 }
 
-// ReplaceDatabase is Salvage for a stopped target that has lost both copies of its label. It writes a database with the given label, which
-// counts as rolled back and in which all records are lost. It fails with ErrMismatch if meta.copy still has a label.
+// ReplaceDatabase is Salvage for a stopped target that has lost both copies of its label. It writes a database with the
+// given label, which counts as rolled back and in which all records are lost. It fails with ErrMismatch if meta.copy
+// still has a label.
 func ReplaceDatabase(dir string, specs []store.Spec, label Label) error {
-	x := &examined{state: &state{records: records{label: label}, pages: &boltfile.Pager{}}, o: Options{Dir: dir, Specs: specs}.withDefaults(), partial: true}
+	x := &examined{
+		state: &state{records: records{label: label}, pages: &boltfile.Pager{}},
+		o:     Options{Dir: dir, Specs: specs}.withDefaults(), partial: true,
+	}
 	lock, err := lockDir(dir, x.o.LockTimeout)
 	if err != nil {
 		return err
@@ -102,9 +108,9 @@ func salvaging(o Options, fn func(*examined) error) (err error) {
 		return err
 	}
 	defer x.close()
-	doubt, err := x.findCommit()
+	whyOlder, err := x.findCommit()
 	if err == nil {
-		err = x.salvageRecords(doubt)
+		err = x.salvageRecords(whyOlder)
 	}
 	if err != nil {
 		return err
@@ -112,8 +118,8 @@ func salvaging(o Options, fn func(*examined) error) (err error) {
 	return fn(x)
 }
 
-// findCommit chooses the commit to read. doubt says why it may not be the last one.
-func (x *examined) findCommit() (doubt string, err error) {
+// findCommit chooses the commit to read. whyOlder says why it may not be the last one.
+func (x *examined) findCommit() (whyOlder string, err error) {
 	x.pages = x.pager()
 	if x.pages.Count < 2 {
 		x.partial = true
@@ -146,7 +152,8 @@ func (x *examined) findCommit() (doubt string, err error) {
 	return "", nil
 }
 
-// newestRoot searches the pages that are candidates for the root with the highest transno. The catalog is nil if there is none.
+// newestRoot searches the pages that are candidates for the root with the highest transno. The catalog is nil if there
+// is none.
 func (x *examined) newestRoot(candidate func(id uint64) bool) (best boltfile.Catalog, committed store.Transno, err error) {
 	pages := x.pager()
 	var bestRank []uint64
@@ -168,13 +175,16 @@ func (x *examined) newestRoot(candidate func(id uint64) bool) (best boltfile.Cat
 			continue
 		}
 		if rank := []uint64{uint64(trial.committed), trial.starts, uint64(len(c.Tables()))}; slices.Compare(rank, bestRank) > 0 {
-			best, committed, bestRank = c, trial.committed, rank
+			best = c
+			committed = trial.committed
+			bestRank = rank
 		}
 	}
 	return best, committed, nil
 }
 
-// searchCommit reads all pages, and takes the root page with the highest transno, unless meta.copy knows a commit that is as new.
+// searchCommit reads all pages, and takes the root page with the highest transno, unless meta.copy knows a commit that
+// is as new.
 func (x *examined) searchCommit() error {
 	best, committed, err := x.newestRoot(func(uint64) bool { return true })
 	if err != nil {
@@ -184,12 +194,16 @@ func (x *examined) searchCommit() error {
 		return x.useCommit(last.meta)
 	}
 	// The page may be one leaf of a larger catalog.
-	x.meta, x.pages, x.catalog, x.partial, x.vouched = boltfile.Meta{}, x.pager(), best, true, false
+	x.meta = boltfile.Meta{}
+	x.pages = x.pager()
+	x.catalog = best
+	x.partial = true
+	x.vouched = false
 	return nil
 }
 
 // salvageRecords reads the records, and takes from meta.copy what is damaged.
-func (x *examined) salvageRecords(doubt string) error {
+func (x *examined) salvageRecords(whyOlder string) error {
 	device, label, err := x.readRecords()
 	if err != nil {
 		return err
@@ -203,7 +217,7 @@ func (x *examined) salvageRecords(doubt string) error {
 		x.notice(true, "the label in %s is lost; %s has a good copy", dbName, copyName)
 	}
 	if x.pages.Count < 2 && x.label.Kind != store.KindOST {
-		return fmt.Errorf("%w: %s", ErrCorrupt, doubt)
+		return fmt.Errorf("%w: %s", ErrCorrupt, whyOlder)
 	}
 	if id != nil && len(device) > 0 {
 		if err := checkFormat(id.Format); err != nil {
@@ -215,10 +229,10 @@ func (x *examined) salvageRecords(doubt string) error {
 			return fmt.Errorf("%w: the start count is lost, in %s and in %s", ErrCorrupt, dbName, copyName)
 		}
 		x.starts = max(x.starts, uint64(x.committed)>>store.CountBits)
-		doubt = cmp.Or(doubt, device[0].Cause)
+		whyOlder = cmp.Or(whyOlder, device[0].Cause)
 	}
-	if doubt != "" {
-		x.rollBack("%s", doubt)
+	if whyOlder != "" {
+		x.rollBack("%s", whyOlder)
 	} else {
 		x.judgeMetas()
 	}
@@ -238,7 +252,8 @@ func (x *examined) salvageTables() error {
 	}
 	// Journals and the lost ranges lie between these buckets.
 	journals := hasDeviceBuckets(x.catalog)
-	lost := x.catalog.Header(bucketLost) != nil || x.catalog.Header(bucketLabel) != nil && len(x.catalog.Tables()) > 0
+	hasNeighbours := x.catalog.Header(bucketLabel) != nil && len(x.catalog.Tables()) > 0
+	lost := x.catalog.Header(bucketLost) != nil || hasNeighbours
 	for i := range x.tables {
 		t := &x.tables[i]
 		all := store.Damage{Table: t.table, Cause: "the root page of " + dbName + " is lost"}

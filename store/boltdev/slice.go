@@ -20,7 +20,8 @@ type Slice struct {
 	Records  Records `json:"-"`
 }
 
-// ReadSlice reads the beginning of a range, about 1 MiB at most. It fails with store.ErrDamaged where records may be missing.
+// ReadSlice reads the beginning of a range, about 1 MiB at most. It fails with store.ErrDamaged where records may be
+// missing.
 func (d *Device) ReadSlice(table string, from, to []byte) (Slice, error) {
 	t, err := d.tableOf(table)
 	if err != nil {
@@ -49,8 +50,8 @@ func (d *Device) ReadSlice(table string, from, to []byte) (Slice, error) {
 	return out, err
 }
 
-// Receiver builds a database from the slices of another device, and the log entries that were committed while those were read. Until Install
-// the directory's own database, if it has one, is untouched and may be open.
+// Receiver builds a database from the slices of another device, and the log entries that were committed while those
+// were read. Until Install the directory's own database, if it has one, is untouched and may be open.
 type Receiver struct {
 	o Options
 	b *builder
@@ -75,7 +76,8 @@ func NewReceiver(o Options) (_ *Receiver, err error) {
 // AddSlice adds a slice. All of them come before the first Apply.
 func (r *Receiver) AddSlice(s Slice) error {
 	if !r.begun || s.Transno < r.oldest {
-		r.oldest, r.begun = s.Transno, true
+		r.oldest = s.Transno
+		r.begun = true
 	}
 	r.newest = max(r.newest, s.Transno)
 	return r.add(s.Records)
@@ -89,7 +91,8 @@ func (r *Receiver) Apply(e Entry) error {
 	case e.Previous() > r.oldest:
 		return ErrGap
 	}
-	r.oldest, r.b.fill = e.Last(), bolt.DefaultFillPercent
+	r.oldest = e.Last()
+	r.b.fill = bolt.DefaultFillPercent
 	return r.add(e.Records())
 }
 
@@ -98,8 +101,10 @@ func (r *Receiver) add(records Records) error {
 		return fmt.Errorf("%w: make room on the disk of %s", store.ErrNoSpace, r.o.Dir)
 	}
 	err := records.Each(func(table string, key, value []byte) error { return r.b.set(bucketOf(table), key, value, nil) })
-	if r.unflushed += len(records); err == nil && r.unflushed >= backupSyncBytes {
-		r.unflushed, err = 0, r.b.db.Sync()
+	r.unflushed += len(records)
+	if err == nil && r.unflushed >= backupSyncBytes {
+		r.unflushed = 0
+		err = r.b.db.Sync()
 	}
 	return err
 }
@@ -113,7 +118,9 @@ func (r *Receiver) Consistent() bool { return r.oldest >= r.newest }
 // Install replaces the directory's database. A crash leaves the old one or the new one.
 // Precondition: Consistent, and no device has the directory open.
 func (r *Receiver) Install(label Label) error {
-	err := r.b.finish(&records{format: formatVersion, starts: uint64(r.oldest) >> store.CountBits, committed: r.oldest, label: label}, 0)
+	err := r.b.finish(&records{
+		format: formatVersion, starts: uint64(r.oldest) >> store.CountBits, committed: r.oldest, label: label,
+	}, 0)
 	if err == nil { // meta.copy describes the old database.
 		err = errors.Join(r.o.dir.removeFile(copyName), makeObjectsDir(r.o.dir))
 	}

@@ -25,7 +25,8 @@ type state struct {
 
 	users    int       // guarded by readers.mu
 	replaced time.Time // zero while it is current; guarded by readers.mu
-	// pin keeps bbolt from reusing the pages. The writer takes it while the state is current; from then on it is guarded by readers.mu.
+	// pin keeps bbolt from reusing the pages. The writer takes it while the state is current; from then on it is
+	// guarded by readers.mu.
 	pin *bolt.Tx
 }
 
@@ -36,8 +37,8 @@ type table struct {
 	table string
 	// lost is the ranges in which a missing key may have been lost.
 	lost damages
-	// stale is the ranges in which the bucket's records may be outdated, because a part of the journal is lost. They are in lost too.
-	// A device that may write rebuilds its database before it has any.
+	// stale is the ranges in which the bucket's records may be outdated, because a part of the journal is lost. They
+	// are in lost too. A device that may write rebuilds its database before it has any.
 	stale damages
 }
 
@@ -51,7 +52,10 @@ func (s *state) bind() {
 	s.heights = make([]atomic.Int32, len(s.tables))
 	for i := range s.tables {
 		t := &s.tables[i]
-		t.Pages, t.Summed, t.Header, t.lost = s.pages, s.summed, s.catalog.Header(t.Name), s.lost.of(t.table)
+		t.Pages = s.pages
+		t.Summed = s.summed
+		t.Header = s.catalog.Header(t.Name)
+		t.lost = s.lost.of(t.table)
 	}
 }
 
@@ -61,7 +65,8 @@ func (s *state) load(pages boltfile.Pager, m boltfile.Meta) (err error) {
 	if s.freePages, pages.Free, err = pages.ReadFreelist(m); err == nil {
 		s.catalog, _, err = boltfile.ReadCatalog(&pages, m.Root)
 	}
-	s.meta, s.pages = m, &pages
+	s.meta = m
+	s.pages = &pages
 	s.bind()
 	return err
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/strakefs/strake/store/internal/boltfile"
 )
 
-// endFaults is deferred around reads of the map, with what debug.SetPanicOnFault(true) has returned. A page that the disk cannot read makes
-// the processor fault; that clears ok here. So does an index out of range, in a page that changes while it is read.
+// endFaults is deferred around reads of the map, with what debug.SetPanicOnFault(true) has returned. A page that the
+// disk cannot read makes the processor fault; that clears ok here. So does an index out of range, in a page that
+// changes while it is read.
 func endFaults(before bool, ok *bool) {
 	debug.SetPanicOnFault(before)
 	if r := recover(); r != nil {
@@ -68,7 +69,8 @@ func (d *Device) getDamaged(s *state, t *table, sought []byte) (value []byte, th
 	w := boltfile.Walker{
 		Record: func(k, v []byte) bool {
 			if bytes.Equal(k, key) {
-				value, there = v, true
+				value = v
+				there = true
 			}
 			return bytes.Compare(k, key) < 0
 		},
@@ -84,8 +86,8 @@ func (d *Device) getDamaged(s *state, t *table, sought []byte) (value []byte, th
 	return value, there, nil
 }
 
-// stored reads a range of a table as a commit has left it: the bucket, with the backlog over it. It uses a cursor until that fails, and
-// a walker from then on.
+// stored reads a range of a table as a commit has left it: the bucket, with the backlog over it. It uses a cursor until
+// that fails, and a walker from then on.
 type stored struct {
 	// The record that it stands on. A nil key is the end, and a nil value a tombstone or a delete in the backlog.
 	key, value []byte
@@ -116,8 +118,12 @@ const walkAheadBytes = 32 << 10
 
 // start goes to the first record of a range.
 func (s *stored) start(d *Device, in *state, t store.Table, keys span) error {
-	s.d, s.state, s.table, s.end = d, in, &in.tables[t], keys.to
-	s.cursor.Tree, s.cursor.Height = &s.table.Tree, &in.heights[t]
+	s.d = d
+	s.state = in
+	s.table = &in.tables[t]
+	s.end = keys.to
+	s.cursor.Tree = &s.table.Tree
+	s.cursor.Height = &in.heights[t]
 	i, _ := s.table.backlog.search(keys.from)
 	s.backlog = s.table.backlog[i:]
 	s.meet(s.table.lost.from(keys.from), keys.from)
@@ -140,20 +146,30 @@ func (s *stored) meet(found damages, from []byte) {
 	}
 }
 
+// nextIsStale reports whether the bucket's next record may be outdated.
+func (s *stored) nextIsStale() bool {
+	return s.next.key != nil && len(s.table.stale) > 0 && s.table.stale.covering(s.next.key) != nil
+}
+
 // step goes to the next record.
 func (s *stored) step() error {
-	for s.passed || s.next.key != nil && len(s.table.stale) > 0 && s.table.stale.covering(s.next.key) != nil {
+	for s.passed || s.nextIsStale() {
 		if err := s.advance(s.next.key, false); err != nil {
 			return err
 		}
 	}
-	if len(s.backlog) == 0 || s.next.key != nil && bytes.Compare(s.next.key, s.backlog[0].key()) < 0 {
-		s.key, s.value, s.passed = s.next.key, s.next.value, s.next.key != nil
+	bucketIsFirst := len(s.backlog) == 0 || (s.next.key != nil && bytes.Compare(s.next.key, s.backlog[0].key()) < 0)
+	if bucketIsFirst {
+		s.key = s.next.key
+		s.value = s.next.value
+		s.passed = s.next.key != nil
 		return nil
 	}
 	c := s.backlog[0]
-	s.key, s.value = c.key(), c.value()
-	s.backlog, s.passed = s.backlog[1:], bytes.Equal(s.next.key, s.key)
+	s.key = c.key()
+	s.value = c.value()
+	s.backlog = s.backlog[1:]
+	s.passed = bytes.Equal(s.next.key, s.key)
 	return nil
 }
 
@@ -164,7 +180,8 @@ func (s *stored) advance(key []byte, start bool) error {
 		if s.advanceMapped(key, start) {
 			return nil
 		}
-		s.walking, s.more = true, true
+		s.walking = true
+		s.more = true
 	}
 	if len(s.ahead) == 0 && s.more {
 		key = bytes.Clone(key)
@@ -177,7 +194,8 @@ func (s *stored) advance(key []byte, start bool) error {
 	}
 	s.next = (pair{})
 	if len(s.ahead) > 0 {
-		s.next, s.ahead = s.ahead[0], s.ahead[1:]
+		s.next = s.ahead[0]
+		s.ahead = s.ahead[1:]
 	}
 	return nil
 }
@@ -229,6 +247,7 @@ func (s *stored) walkAhead(from []byte) error {
 	if s.met == nil && len(s.damage) > known {
 		s.met = clone(&found[0])
 	}
-	s.ahead, s.more = ahead, w.Ended
+	s.ahead = ahead
+	s.more = w.Ended
 	return nil
 }

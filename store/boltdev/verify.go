@@ -63,7 +63,8 @@ func (d *Device) Verify(ctx context.Context, cursor []byte) (next []byte, readBy
 	}
 }
 
-// rescue rebuilds the database, unless that has happened since s. No commit needs it yet, so without room it does nothing.
+// rescue rebuilds the database, unless that has happened since s. No commit needs it yet, so without room it does
+// nothing.
 func (d *Device) rescue(s *state, cause string) error {
 	d.writeMu.Lock()
 	defer d.writeMu.Unlock()
@@ -100,7 +101,8 @@ func (v *verification) run(cursor []byte) error {
 	v.disk = s.pages.Unmapped()
 	file := s.pages.File.(*os.File)
 	if v.d.o.ReadOnly && len(cursor) == 0 {
-		_ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED) // Nothing has written since, and cached reads are much faster.
+		// Nothing has written since, and cached reads are much faster.
+		_ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED)
 	} else if !v.d.o.ReadOnly {
 		if f, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", file.Fd()), os.O_RDONLY|unix.O_DIRECT, 0); err == nil {
 			defer f.Close()
@@ -145,12 +147,15 @@ func (v *verification) root() error {
 	err := current.checkRoot(&disk)
 	if err == nil {
 		var free boltfile.Page
-		if free, _, err = disk.ReadFreelist(current.meta); boltfile.IsFlaw(err) || err == nil && !bytes.Equal(free, current.freePages) {
+		free, _, err = disk.ReadFreelist(current.meta)
+		differs := err == nil && !bytes.Equal(free, current.freePages)
+		if boltfile.IsFlaw(err) || differs {
 			err = boltfile.Flaw("the list of free pages of " + dbName + " is damaged")
 		}
 	}
 	if boltfile.IsFlaw(err) {
-		v.found, v.rescue = append(v.found, store.Damage{Cause: err.Error()}), true
+		v.found = append(v.found, store.Damage{Cause: err.Error()})
+		v.rescue = true
 		return nil
 	}
 	if err != nil {
@@ -189,13 +194,19 @@ func (v *verification) bucket(name string, from []byte) error {
 		v.next = append(boltfile.After([]byte(name)), end...)
 	}
 	if len(w.Conflicts) > 0 { // A commit could overwrite the page.
-		v.found, v.rescue = append(v.found, store.Damage{Cause: fmt.Sprintf("page %d of %s %v", w.Conflicts[0], dbName, boltfile.FlawFree)}), true
+		v.found = append(v.found, store.Damage{
+			Cause: fmt.Sprintf("page %d of %s %v", w.Conflicts[0], dbName, boltfile.FlawFree),
+		})
+		v.rescue = true
 	}
 	if len(found) == 0 || v.d.o.ReadOnly {
 		return nil
 	}
 	cached := 0
-	w = boltfile.Walker{Record: func(key, _ []byte) bool { return boltfile.Below(key, end) }, Damaged: func(store.Damage, *boltfile.Guess) { cached++ }}
+	w = boltfile.Walker{
+		Record:  func(key, _ []byte) bool { return boltfile.Below(key, end) },
+		Damaged: func(store.Damage, *boltfile.Guess) { cached++ },
+	}
 	err := w.Walk(v.state.bucket(name), from)
 	v.rescue = v.rescue || cached < len(found) || !strings.HasPrefix(name, bucketOf(""))
 	return err
@@ -207,10 +218,12 @@ func (p *pass) account(v *verification, first bool) {
 	defer p.mu.Unlock()
 	s := v.state
 	if first {
-		p.state, p.seen = s, boltfile.PageSet{}
+		p.state = s
+		p.seen = boltfile.PageSet{}
 	}
 	if p.state != s || len(v.found) > 0 || s.pages.Free == nil {
-		p.state, p.seen = nil, nil
+		p.state = nil
+		p.seen = nil
 		return
 	}
 	p.seen.AddAll(v.seen)
@@ -223,7 +236,8 @@ func (p *pass) account(v *verification, first bool) {
 			break
 		}
 	}
-	p.state, p.seen = nil, nil
+	p.state = nil
+	p.seen = nil
 }
 
 // uncached reads a file past the host's page cache, where the file system allows that.

@@ -11,7 +11,8 @@ import (
 	bolt "go.etcd.io/bbolt"
 )
 
-// writer is one write transaction of the database. It changes nothing but the next state, so it can be given up and repeated.
+// writer is one write transaction of the database. It changes nothing but the next state, so it can be given up and
+// repeated.
 type writer struct {
 	*state   // the next one
 	tx       *bolt.Tx
@@ -58,7 +59,10 @@ func (w *writer) putRecord(bucket, key string, value []byte) error {
 	return g.set([]byte(key), value)
 }
 
-func (w *writer) setLost(lost damages) { w.lost, w.lostChanged = lost, true }
+func (w *writer) setLost(lost damages) {
+	w.lost = lost
+	w.lostChanged = true
+}
 
 // finish stores the lost ranges if they have changed.
 func (w *writer) finish() error {
@@ -77,8 +81,8 @@ func (w *writer) finish() error {
 // maxRebuilds is how often one transaction may rebuild the database before the disk counts as hopeless.
 const maxRebuilds = 2
 
-// updateLocked runs a write transaction and makes its result the current state. If that meets a damaged page, it rebuilds the database
-// and calls fn again. After an error nothing more is written. Precondition: writeMu is held.
+// updateLocked runs a write transaction and makes its result the current state. If that meets a damaged page, it
+// rebuilds the database and calls fn again. After an error nothing more is written. Precondition: writeMu is held.
 func (d *Device) updateLocked(fn func(*writer) error) error {
 	if d.writeFailed {
 		return d.stoppedErr()
@@ -201,7 +205,8 @@ func (s *state) checkRoot(pages *boltfile.Pager) error {
 	return nil
 }
 
-// repeatLocked commits once more without a change, so that either meta page can be lost without harm. Precondition: writeMu is held.
+// repeatLocked commits once more without a change, so that either meta page can be lost without harm. Precondition:
+// writeMu is held.
 func (d *Device) repeatLocked() error {
 	err := d.updateLocked(func(w *writer) error { return w.putRecord(bucketDevice, keyCommitted, number(uint64(w.committed))) })
 	d.repeated = err == nil
@@ -211,10 +216,10 @@ func (d *Device) repeatLocked() error {
 // showLocked makes a state the current one. Precondition: writeMu is held.
 func (d *Device) showLocked(s *state) {
 	d.readers.show(s)
-	d.takeFigures(s)
+	d.updateMetrics(s)
 }
 
-func (d *Device) takeFigures(s *state) {
+func (d *Device) updateMetrics(s *state) {
 	size := 0
 	for i := range s.tables {
 		size += s.tables[i].bytes

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// Catalog is a copy of the records of bbolt's root bucket: for each bucket, in the order of their names, the name's length (4), the
-// header's length (4), both big-endian, the name and the header. A header is little-endian: the root page (8) and the sequence number (8).
-// If the root page is 0, the bucket's only leaf follows inline.
+// Catalog is a copy of the records of bbolt's root bucket: for each bucket, in the order of their names, the name's
+// length (4), the header's length (4), both big-endian, the name and the header. A header is little-endian: the root
+// page (8) and the sequence number (8). If the root page is 0, the bucket's only leaf follows inline.
 type Catalog []byte
 
 const (
@@ -79,7 +79,7 @@ func (r *catalogReader) page(id uint64, first []byte, depth int) {
 	case err != nil:
 	case !p.sound(flagBucket):
 		err = FlawLayout
-	case depth == maxDepth || r.seen.Has(id) || first != nil && !p.BeginsWith(first):
+	case depth == maxDepth, r.seen.Has(id), first != nil && !p.BeginsWith(first):
 		err = FlawMisplaced
 	}
 	if err != nil {

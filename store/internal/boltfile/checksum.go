@@ -7,7 +7,8 @@ import (
 	"math/bits"
 )
 
-// SumBytes is the size of the checksum that ends a stored value since format 4: the crc32c of the bucket's name, the key and the value, big-endian.
+// SumBytes is the size of the checksum that ends a stored value since format 4: the crc32c of the bucket's name, the
+// key and the value, big-endian.
 //
 // A tombstone has no value, and the checksum's complement. It says that a key in a lost range is known to be absent.
 //
@@ -35,7 +36,8 @@ func (t *Tree) Record(p Page, i int) (key, value []byte, ok bool) {
 		return key, p[v:end:end], i+1 == p.Count() || p.follows(i+1)
 	}
 	if at := end - SumBytes; at >= v {
-		sum, stored := crc32.Update(t.seed, castagnoli, p[k:at]), binary.BigEndian.Uint32(p[at:])
+		sum := crc32.Update(t.seed, castagnoli, p[k:at])
+		stored := binary.BigEndian.Uint32(p[at:])
 		if stored == sum {
 			return key, p[v:at:at], true
 		}
@@ -46,8 +48,8 @@ func (t *Tree) Record(p Page, i int) (key, value []byte, ok bool) {
 	return key, p[v:end:end], IsFormatRecord(t.Name, key)
 }
 
-// Guess is what a damaged record was, if only one of its bytes has changed. Other damage looks like that once in 16 million times for each
-// byte of the record, so a guess is not good enough to be served.
+// Guess is what a damaged record was, if only one of its bytes has changed. Other damage looks like that once in 16
+// million times for each byte of the record, so a guess is not good enough to be served.
 type Guess struct {
 	Key, Value []byte
 	OneBit     bool
@@ -84,7 +86,8 @@ func (t *Tree) guess(p Page, i int) *Guess {
 	return nil
 }
 
-// NameTag is what a bucket has as its sequence number since format 4. Without it a table whose name is damaged would look empty.
+// NameTag is what a bucket has as its sequence number since format 4. Without it a table whose name is damaged would
+// look empty.
 func NameTag(name []byte) uint64 { return 1<<32 | uint64(Checksum(name)) }
 
 // RecordSum is the checksum of a record, or of a tombstone if value is nil. seed is the Checksum of the bucket's name.

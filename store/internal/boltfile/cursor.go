@@ -59,7 +59,8 @@ func (c *Cursor) enter(level int) bool {
 	return true
 }
 
-// sidestep replaces the path's page on a level by its neighbour: by is 1 for the next one, -1 for the one before. The path below is void then.
+// sidestep replaces the path's page on a level by its neighbour: by is 1 for the next one, -1 for the one before. The
+// path below is void then.
 func (c *Cursor) sidestep(level, by int) (moved, ok bool) {
 	up := level - 1
 	for up >= 0 && (c.path[up].at+by < 0 || c.path[up].at+by >= c.path[up].page.Count()) {

@@ -57,7 +57,8 @@ func ReadMetas(pages *Pager) (all MetaPages, err error) {
 		if m, ok := ParseMeta(p); ok {
 			all.Valid = append(all.Valid, m)
 		} else {
-			all.TxID, all.MayBeTorn = m.TxID, string(p[metaOffset:metaOffset+len(metaStart)]) == metaStart
+			all.TxID = m.TxID
+			all.MayBeTorn = string(p[metaOffset:metaOffset+len(metaStart)]) == metaStart
 		}
 	}
 	if len(all.Valid) == 2 && all.Valid[1].TxID > all.Valid[0].TxID {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Page is a branch or a leaf of bbolt's file, with its overflow pages. bbolt trusts what it reads, so this package reads pages itself.
-// Little-endian:
+// Page is a branch or a leaf of bbolt's file, with its overflow pages. bbolt trusts what it reads, so this package
+// reads pages itself. Little-endian:
 //
 //	 0  8  its own number; 0 in a bucket that lies inline
 //	 8  2  1: branch, 2: leaf, 16: list of free pages
@@ -19,8 +19,8 @@ import (
 //	12  4  number of overflow pages
 //	16     elements of 16 bytes, then their keys and values without a gap, then zeros
 //
-// A branch's element is the key's distance (4) and length (4), and the child's number (8). The key is the child's first. A leaf's element is
-// flags (4), the key's distance (4) and length (4), and the value's length (4).
+// A branch's element is the key's distance (4) and length (4), and the child's number (8). The key is the child's
+// first. A leaf's element is flags (4), the key's distance (4) and length (4), and the value's length (4).
 //
 // All methods but framed need a page that is framed.
 type Page []byte
@@ -107,7 +107,11 @@ func (p Page) Key(i int) []byte {
 
 // framed reports whether the header is a branch's or a leaf's, and its count agrees with the first element.
 func (p Page) framed() bool {
-	if len(p) < PageHeaderBytes || p.kind() != kindBranch && p.kind() != kindLeaf || ElementAt(p.Count()) > len(p) {
+	if len(p) < PageHeaderBytes {
+		return false
+	}
+	inTree := p.kind() == kindBranch || p.kind() == kindLeaf
+	if !inTree || ElementAt(p.Count()) > len(p) {
 		return false
 	}
 	if p.Count() == 0 {
@@ -141,22 +145,25 @@ func (p Page) Filled() bool {
 	return end <= len(p) && end > len(p)-PageBytes
 }
 
-// sound reports whether bbolt can rewrite the page without harm: its elements lie one behind the other, in key order. flags are those
-// that a leaf's elements must have.
+// sound reports whether bbolt can rewrite the page without harm: its elements lie one behind the other, in key order.
+// flags are those that a leaf's elements must have.
 func (p Page) sound(flags uint32) bool {
 	var last []byte
 	next := ElementAt(p.Count())
 	for i := range p.Count() {
 		key, value, end := p.Extent(i)
-		if key != next || end > len(p) || p.Leaf() && p.flags(i) != flags || bytes.Compare(last, p[key:value]) >= 0 {
+		wrongFlags := p.Leaf() && p.flags(i) != flags
+		if key != next || end > len(p) || wrongFlags || bytes.Compare(last, p[key:value]) >= 0 {
 			return false
 		}
-		last, next = p[key:value], end
+		last = p[key:value]
+		next = end
 	}
 	return p.Filled()
 }
 
-// search returns the first element whose key is not below key. Even in a damaged page, key was compared with that element and the one before.
+// search returns the first element whose key is not below key. Even in a damaged page, key was compared with that
+// element and the one before.
 func (p Page) search(key []byte) (i int, exact bool) {
 	for end := p.Count(); i < end; {
 		mid := (i + end) / 2
@@ -172,7 +179,8 @@ func (p Page) search(key []byte) (i int, exact bool) {
 	return i, false
 }
 
-// Pager reads the pages of one commit: from the map if there is one, which faults where the disk fails, else from the file.
+// Pager reads the pages of one commit: from the map if there is one, which faults where the disk fails, else from the
+// file.
 type Pager struct {
 	Mapped []byte
 	File   io.ReaderAt
@@ -211,14 +219,16 @@ func (p *Pager) Read(id, n uint64) (Page, error) {
 	switch _, err := p.File.ReadAt(b, int64(id*PageBytes)); {
 	case err == io.EOF:
 		return nil, FlawOutside
-	case errors.Is(err, unix.EIO), errors.Is(err, unix.EBADMSG), errors.Is(err, unix.EUCLEAN), errors.Is(err, unix.EILSEQ), errors.Is(err, unix.ENODATA):
+	case errors.Is(err, unix.EIO), errors.Is(err, unix.EBADMSG), errors.Is(err, unix.EUCLEAN),
+		errors.Is(err, unix.EILSEQ), errors.Is(err, unix.ENODATA):
 		return nil, FlawUnreadable
 	default:
 		return b, err
 	}
 }
 
-// Load returns a framed page that is not free. A free one may be an older version of the page that was meant, whole and with good checksums.
+// Load returns a framed page that is not free. A free one may be an older version of the page that was meant, whole and
+// with good checksums.
 func (p *Pager) Load(id uint64) (Page, error) {
 	if p.Free.Has(id) {
 		return nil, FlawFree
@@ -271,14 +281,16 @@ func (p *Pager) ReadFreelist(m Meta) (Page, Freelist, error) {
 func ParseFreelist(b Page, m Meta) (Page, Freelist, error) {
 	ids, n := Freelist(b[PageHeaderBytes:]), uint64(b.Count())
 	if n == 0xffff { // The count is then the first element.
-		ids, n = ids[8:], ids.at(0)
+		n = ids.at(0)
+		ids = ids[8:]
 	}
 	if n > uint64(len(ids)/8) || !allZero(ids[8*n:]) {
 		return nil, nil, FlawLayout
 	}
 	for i, last := 0, uint64(1); i < int(n); i++ {
 		id := ids.at(i)
-		if id <= last || id >= m.Pages || id == m.Root || id >= m.Freelist && id < m.Freelist+b.Span() {
+		holdsList := id >= m.Freelist && id < m.Freelist+b.Span()
+		if id <= last || id >= m.Pages || id == m.Root || holdsList {
 			return nil, nil, FlawLayout
 		}
 		last = id

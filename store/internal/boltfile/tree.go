@@ -43,8 +43,8 @@ func (t *Tree) Root() (Page, error) {
 	return inline, nil
 }
 
-// Height is the depth of the first leaf, or 0 if that cannot be reached. A leaf that lies higher was reached by a damaged pointer that
-// skips a level, and with it the rest of a subtree.
+// Height is the depth of the first leaf, or 0 if that cannot be reached. A leaf that lies higher was reached by a
+// damaged pointer that skips a level, and with it the rest of a subtree.
 func (t *Tree) Height() int {
 	p, err := t.Root()
 	for depth := 0; err == nil && depth < maxDepth; depth++ {

@@ -8,12 +8,14 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// Walker reads a tree from the file in key order, whatever is damaged. It trusts only records that pass their checksums: a damaged range
-// reaches from one such record to the next, unless a guess names the key. What it hands out is not reused.
+// Walker reads a tree from the file in key order, whatever is damaged. It trusts only records that pass their
+// checksums: a damaged range reaches from one such record to the next, unless a guess names the key. What it hands out
+// is not reused.
 type Walker struct {
 	// Record gets each good record, with a nil value for a tombstone, and returns false to end the walk. It may be nil.
 	Record func(key, value []byte) bool
-	// Damaged gets each damaged range before the record behind it. The guess is nil unless the range is one key. It may be nil.
+	// Damaged gets each damaged range before the record behind it. The guess is nil unless the range is one key. It may
+	// be nil.
 	Damaged func(store.Damage, *Guess)
 	// BranchesOnly reads no leaves, and only looks for conflicts.
 	BranchesOnly bool
@@ -35,7 +37,9 @@ type Walker struct {
 
 // Walk begins at or somewhat before from. Its error is a failure of the host, never damage.
 func (w *Walker) Walk(t *Tree, from []byte) error {
-	w.tree, w.from, w.Seen = *t, from, PageSet{}
+	w.tree = *t
+	w.from = from
+	w.Seen = PageSet{}
 	if t.Pages.Mapped != nil {
 		w.tree.Pages = t.Pages.Unmapped()
 	}
@@ -101,7 +105,7 @@ func (w *Walker) page(p Page, err error, at slot) {
 	case err == FlawFree:
 		w.Conflicts = append(w.Conflicts, at.id)
 	case err != nil:
-	case at.depth == maxDepth || w.Seen.Has(at.id) || at.depth > 0 && !w.fits(p, at):
+	case at.depth == maxDepth, w.Seen.Has(at.id), at.depth > 0 && !w.fits(p, at):
 		err = FlawMisplaced
 	case !p.Leaf() && !p.Filled(), !w.tree.Summed && !p.sound(0):
 		err = FlawLayout
@@ -130,7 +134,8 @@ func (w *Walker) page(p Page, err error, at slot) {
 	}
 }
 
-// fits reports whether a page is the one that its parent means. A leaf whose first record is damaged is judged by the others.
+// fits reports whether a page is the one that its parent means. A leaf whose first record is damaged is judged by the
+// others.
 func (w *Walker) fits(p Page, at slot) bool {
 	if fits := p.BeginsWith(at.first); fits || !p.Leaf() || p.Count() == 0 {
 		return fits
@@ -139,7 +144,7 @@ func (w *Walker) fits(p Page, at slot) bool {
 		return false
 	}
 	for i := 1; i < p.Count(); i++ {
-		if key, _, ok := w.tree.Record(p, i); ok && (bytes.Compare(key, at.first) <= 0 || at.limit != nil && bytes.Compare(key, at.limit) >= 0) {
+		if key, _, ok := w.tree.Record(p, i); ok && (bytes.Compare(key, at.first) <= 0 || !Below(key, at.limit)) {
 			return false
 		}
 	}
@@ -202,7 +207,7 @@ func (w *Walker) leaf(p Page, at slot) {
 // guessed reports a damaged record by its key, if that can be told.
 func (w *Walker) guessed(p Page, i int, at slot) bool {
 	g := w.tree.guess(p, i)
-	if g == nil || w.gap != nil || bytes.Compare(g.Key, w.floor) < 0 || at.limit != nil && bytes.Compare(g.Key, at.limit) >= 0 {
+	if g == nil || w.gap != nil || bytes.Compare(g.Key, w.floor) < 0 || !Below(g.Key, at.limit) {
 		return false
 	}
 	if i == 0 && at.depth > 0 && !bytes.Equal(g.Key, at.first) && !p.BeginsWith(at.first) {
