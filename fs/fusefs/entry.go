@@ -193,6 +193,7 @@ func (f *FS) unlink(cancel <-chan struct{}, h *fuse.InHeader, name string, rmdir
 	err := f.c.Unlink(ctx, &who, f.node(h.NodeId), name, rmdir)
 	if err == nil && rmdir {
 		f.cache.Names.Removed(h, name)
+		f.retries.forget(h.Pid)
 	}
 	return f.pathCode("unlink", h, err)
 }
@@ -231,6 +232,7 @@ func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) 
 	})
 	if err == nil {
 		f.cache.Names.Renamed(in, from, to)
+		f.retries.forget(in.Pid)
 	}
 	return f.pathCode("rename", &in.InHeader, err)
 }

@@ -36,6 +36,13 @@ func (r *retries) second(tid uint32) bool {
 	return false
 }
 
+// forget notes that a thread's call has succeeded, so that the thread's next ESTALE is a first one.
+func (r *retries) forget(tid uint32) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.m, tid)
+}
+
 // pathCode is code for requests of calls that walk a path.
 func (f *FS) pathCode(op string, h *fuse.InHeader, err error) fuse.Status {
 	if err != nil && status.Of(err) == status.Stale && f.retries.second(h.Pid) {

@@ -2,6 +2,7 @@ package suite
 
 import (
 	"os"
+	"runtime"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -10,6 +11,15 @@ import (
 // After a removal the kernel refuses all use of the directory that it had found under the name, whichever one the MDT has removed.
 func TestARemovalSparesTheDirectoryThatHasLeftItsName(t *testing.T) {
 	m := faultyWith(t, 2, "nowriteback")
+	calls, removed := make(chan func() error), make(chan error, 1)
+	defer close(calls)
+	go func() { // One thread makes both calls: the second must not count as the kernel's retry of the first.
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		for call := range calls {
+			removed <- call()
+		}
+	}()
 	for op, remove := range map[string]func(dir string) error{
 		"unlink": func(dir string) error { return unix.Rmdir(dir + "/p/name") },
 		"rename": func(dir string) error { return unix.Rename(dir+"/p/new", dir+"/p/name") },
@@ -25,8 +35,7 @@ func TestARemovalSparesTheDirectoryThatHasLeftItsName(t *testing.T) {
 			defer held.Close()
 
 			m.fail(t, "mds", "delay_request", "3600000", "op:"+op+"+times:1")
-			removed := make(chan error, 1)
-			go func() { removed <- remove(here) }()
+			calls <- func() error { return remove(here) }
 			m.awaitDelayed(t, "mds", 1)
 			must(t, unix.Renameat2(unix.AT_FDCWD, there+"/p/name", unix.AT_FDCWD, there+"/q/other", unix.RENAME_EXCHANGE))
 			_, _ = os.Stat(here + "/q/other") // The client learns of the move. The kernel cannot follow while the removal has locked p.
