@@ -115,7 +115,7 @@ func groupViewOf(g *membership.Status, from health.Origin) *groupView {
 			CopyBytes:   r.CopyBytes,
 		}
 		if r.Role == membership.Down && !r.Reconnecting {
-			one.Severity = admin.Critical
+			one.Severity = health.SeverityOf(health.StateUnreachable)
 			one.Lag = nil
 			one.Problem = printable(r.Absence.Reason)
 		} else if f, ok := health.CheckReplica(&r); ok {

@@ -27,7 +27,7 @@ func newList(h *host) *cobra.Command {
 	flags := c.Flags()
 	flags.BoolVarP(&classify, "classify", "F", false, "put '=' behind names that can be set and '/' behind directories")
 	flags.BoolVarP(&recursive, "recursive", "R", false, "what is below the names that match, too")
-	flags.BoolVarP(&folders, "directory-only", "D", false, "folders only")
+	flags.BoolVarP(&folders, "directory-only", "D", false, "directories only")
 	flags.BoolVarP(&noLinks, "no-links", "L", false, "accepted; there are no links here")
 	return c
 }

@@ -20,7 +20,7 @@ type mkdirFlags struct{ index, count, mode string }
 func newMkdir() *cobra.Command {
 	var f mkdirFlags
 	c := &cobra.Command{
-		Use:     "mkdir [-i INDEX] [-c COUNT] [-o MODE] FOLDER...",
+		Use:     "mkdir [-i INDEX] [-c COUNT] [-o MODE] DIRECTORY...",
 		Aliases: []string{"setdirstripe"},
 		Short:   "make a directory on a chosen MDT",
 		Long: `mkdir makes directories. -i names the MDT that holds the directory, -c the number of MDTs that its entries are

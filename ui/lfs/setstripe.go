@@ -24,7 +24,7 @@ type setstripeFlags struct {
 func newSetstripe() *cobra.Command {
 	var f setstripeFlags
 	c := &cobra.Command{
-		Use:   "setstripe [-N[COUNT] | --ec K+M] [-E END] [-c COUNT] [-S SIZE] [-i INDEX | -o LIST] [-p POOL] ... PATH... | setstripe -d FOLDER...",
+		Use:   "setstripe [-N[COUNT] | --ec K+M] [-E END] [-c COUNT] [-S SIZE] [-i INDEX | -o LIST] [-p POOL] ... PATH... | setstripe -d DIRECTORY...",
 		Short: "create a file with a layout, set a directory's default layout, or change a file's components",
 		Long: `setstripe sets how a file's bytes are spread over OSTs.
 

@@ -9,13 +9,15 @@
 //
 // # Adding an lctl command with its button
 //
-// [Permanent] is the smallest example.
+// [Permanent] is the smallest declaration. For the way through the socket, copy ui/param/command_test.go: the
+// released commands have encodings of their own there.
 //
 //  1. Declare a Spec in commands.go. Its name and the JSON of its request and reply are protocol from then on.
+//     Without Audit a change is not recorded. ErrOldLeader is what users read while the leader lacks the command.
 //  2. Write the handler as a method of server.mds, and name it in Node.handleCommands (server/commands.go). It
 //     validates the request. The parameter socket of every replica now takes the command.
 //  3. For lctl, add a cobra command to the list in ui/lctl/lctl.go. It gets a process from session.mgs, calls param.Do
-//     and prints the reply.
+//     and prints the reply. Raise Process.Patience if the command can take over 10 s.
 //  4. For the button, add a changeRoute to ui/dash/routes.go. Its function describes the change and ends in
 //     planCommand, as planAccountRemoval does. The page calls the route with preview(), as in
 //     assets/src/pages/snapshots.tsx.

@@ -49,7 +49,7 @@ func (s Spec[Q, R]) Do(ctx context.Context, d *Dispatcher, user User, q Q) (repl
 		*s.By(&q) = user.Name
 	}
 	reply, err = offered.handler.(Handler[Q, R])(ctx, q, user.Name)
-	if err == nil && s.Audit != nil && !s.isPreview(q) {
+	if err == nil && s.Audit != nil && !s.isPreview(q) && !s.isPolled(q) {
 		s.Audit(audit.Trail{Registry: d.registry, By: user.Name}, q, reply)
 	}
 	return reply, err
@@ -65,6 +65,10 @@ func (s Spec[Q, R]) Check(ctx context.Context, d *Dispatcher, user User, q Q) (r
 }
 
 func (s Spec[Q, R]) isPreview(q Q) bool { return s.Preview != nil && *s.Preview(&q) }
+
+func (s Spec[Q, R]) isPolled(q Q) bool {
+	return s.Polling != nil && s.Polling.Applies(q) && !s.isPreview(q)
+}
 
 // Handler executes a request of the user by, in the process that the user has reached.
 type Handler[Q, R any] func(ctx context.Context, q Q, by string) (R, error)
@@ -88,8 +92,7 @@ func (s Spec[Q, R]) OfferAtLeader(d *Dispatcher, l Leader, handler func(context.
 }
 
 func (s Spec[Q, R]) forward(ctx context.Context, l Leader, q Q, by string) (reply R, err error) {
-	isPolled := s.Polling != nil && s.Polling.Applies(q) && !s.isPreview(q)
-	if isPolled {
+	if s.isPolled(q) {
 		reply, err = s.Polling.call(ctx, l, q, by)
 	} else {
 		reply, err = s.Verb.Call(ctx, l, q)

@@ -37,7 +37,8 @@
 //
 //  1. In plan.go, add its constant and its name before those of settle, and have situation.plan say when a file needs
 //     it. That must cease once the step has succeeded. Add a row to TestPlan.
-//  2. Give it a lane in stepLanes (job.go).
+//  2. Give it a lane in stepLanes (job.go). Search queue.go, job.go and commands.go for the most similar step:
+//     they say which steps wait for a snapshot or a command, and which yield to a thaw.
 //  3. Write it as a method of the part that has its state, and call that in stepRunner.run (steps.go). Move bytes by a
 //     pass, then call copier.confirm, and only then let work.change rely on them. The step may end at any point, so
 //     situation.tidy or its next run must cope with what it leaves.

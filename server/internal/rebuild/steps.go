@@ -3,6 +3,7 @@ package rebuild
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/layout"
@@ -67,6 +68,8 @@ func (r stepRunner) run(ctx context.Context, s step, w work) (err error) {
 		err = r.coder.reconstruct(ctx, w)
 	case stepEncode:
 		err = r.coder.encode(ctx, w)
+	default: // Success would put the job back into its lane at once, and forever.
+		err = fmt.Errorf("rebuild: no part executes the step %v", s)
 	}
 	if missing, ok := errors.AsType[missingError](err); ok {
 		if err := r.mirrors.dropMissing(ctx, w, missing); err != nil {
