@@ -15,8 +15,8 @@ import (
 
 const mib = 1 << 20
 
-// Read-ahead begins with the part of the dirty cache that Lustre's defaults take of theirs: a quarter for all files, and of that
-// a quarter for each.
+// Read-ahead begins with the part of the dirty cache that Lustre's defaults take of theirs: a quarter. Only a file with many stripes
+// takes all of that: see lov.ReadAhead.Usual.
 const aheadPart = 4
 
 // params are the mount's parameters under Lustre's names.
@@ -43,7 +43,7 @@ func (p *params) begin(cache *osc.Cache, data *lov.Set, perFileMost *int64) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.ahead = lov.ReadAhead{Max: cache.Limit() / aheadPart, PerFile: cache.Limit() / (aheadPart * aheadPart)}
+	p.ahead = lov.ReadAhead{Max: cache.Limit() / aheadPart, PerFile: cache.Limit() / aheadPart}
 	p.applyAheadLocked()
 }
 

@@ -16,7 +16,7 @@ import (
 )
 
 // This file reads medium files ahead from their OSTs: those that have outgrown the MDT, and fit into
-// max_read_ahead_per_file_mb. One such file keeps one OST busy, so only several at once use all links. The files are
+// lov.ReadAhead.Usual. One such file keeps one OST busy, so only several at once use all links. The files are
 // those that openahead.go has opened ahead.
 
 const (
@@ -68,7 +68,7 @@ type prefetcher struct {
 
 // isMedium reports whether a file of this size is worth reading ahead, and may be.
 func (p *prefetcher) isMedium(size uint64) bool {
-	return size > aheadFileBytes && size <= uint64(p.limits().PerFile) && p.limits().Max > 0
+	return size > aheadFileBytes && size <= uint64(p.limits().Usual())
 }
 
 // describe returns nil unless a reply is that for a medium file that nobody writes.

@@ -70,6 +70,9 @@ type aheadPlan struct {
 	consecutive bool
 }
 
+// isLongStream reports whether the stream has earned pieces of the full size, and so is likely to go on.
+func (p *aheadPlan) isLongStream() bool { return p.piece == aheadStep }
+
 func newStream(read extent.Extent) stream {
 	return stream{end: read.End, reads: 1, bytes: read.Len(), fromStart: read.Start == 0}
 }

@@ -19,6 +19,9 @@ type ReadAhead struct {
 	Max, PerFile int64
 }
 
+// Usual is the limit for a file that has few stripes. It leaves room for three more such files, unless Max is tiny.
+func (l ReadAhead) Usual() int64 { return min(l.PerFile, l.Max, max(l.Max/4, 2*aheadStep)) }
+
 // readAheadStats counts under Lustre's names.
 type readAheadStats struct {
 	pages, notConsecutive, noMemory, noLock, busy atomic.Int64
@@ -77,7 +80,7 @@ func (v *view) readAhead(e extent.Extent, h *How) (keepLimit int64) {
 	if f.truth() {
 		fileEnd = size
 	}
-	ahead := r.next(e, h.Paged, uint64(limits.PerFile))
+	ahead := r.next(e, h.Paged, v.aheadLimit(e.End, limits))
 	st := &f.set.ahead
 	st.pages.Add(pagesOf(e.Len()))
 	if !ahead.consecutive {
@@ -90,23 +93,32 @@ func (v *view) readAhead(e extent.Extent, h *How) (keepLimit int64) {
 	}
 	ask := osc.AheadAsk{Limit: limits.Max, Keep: keepLimit > 0}
 	if _, single := v.singleChunk(e.Start, e.Len()); ask.Keep && single == nil { // readOne keeps what it reads by itself.
-		v.startReads(e, ask, false)
+		v.startReads(e, ask)
 	}
 	if len(ahead.records) > 0 && ahead.records[0].Start < fileEnd {
 		r.replaceRecords(v.startRecords(ahead.records, limits.Max, !h.Sole))
 	}
 	for start := ahead.window.Start; start < min(ahead.window.End, fileEnd); {
 		end := min((start/ahead.piece+1)*ahead.piece, fileEnd)
-		if !v.startReads(extent.Extent{Start: start, End: end}, ask, !h.Sole) {
+		if !v.startReads(extent.Extent{Start: start, End: end}, ask) {
 			r.retryFrom(ahead.window, start)
 			if !h.Sole {
-				v.lockAhead(extent.Extent{Start: end, End: min(ahead.window.End, fileEnd)})
+				v.lockAhead(extent.Extent{Start: start, End: min(ahead.window.End, fileEnd)}, ahead.isLongStream())
 			}
 			break
 		}
 		start = end
 	}
 	return keepLimit
+}
+
+// aheadLimit is how far to read ahead of an offset at most. All OSTs stay busy only if that covers each stripe twice.
+func (v *view) aheadLimit(offset uint64, limits *ReadAhead) uint64 {
+	limit := uint64(limits.Usual())
+	if c := v.layout.At(offset); c != nil && len(c.Stripes) > 1 {
+		limit = max(limit, 2*c.StripeSize*uint64(len(c.Stripes)))
+	}
+	return min(limit, uint64(limits.PerFile))
 }
 
 func pagesOf(n uint64) int64 { return int64((n + pageSize - 1) / pageSize) }
@@ -126,30 +138,31 @@ func (v *view) eachReader(e extent.Extent, visit func(o *osc.Object, part extent
 	})
 }
 
-// startReads starts to read e into memory, and reports false if some of it has to be tried again later. locks has missing locks asked for.
-func (v *view) startReads(e extent.Extent, ask osc.AheadAsk, locks bool) (started bool) {
+// startReads starts to read e into memory, and reports false if some of it has to be tried again later.
+func (v *view) startReads(e extent.Extent, ask osc.AheadAsk) (started bool) {
 	st := &v.f.set.ahead
 	started = true
 	v.eachReader(e, func(o *osc.Object, part extent.Extent) bool {
 		ask.Extent = part
-		result := o.StartRead(ask)
-		if result == osc.AheadNoLock && locks {
-			o.LockAhead()
-		}
-		started = !st.countFailure(result, part)
+		started = !st.countFailure(o.StartRead(ask), part)
 		return started
 	})
 	return started
 }
 
 // lockAhead asks for the locks that are missing on the objects of e, so that a stream does not wait for one stripe after the other.
-func (v *view) lockAhead(e extent.Extent) {
+// recalls takes them from other clients too: a writer keeps its locks long after it has closed the file.
+func (v *view) lockAhead(e extent.Extent, recalls bool) {
 	v.eachReader(e, func(o *osc.Object, part extent.Extent) bool {
 		var pin osc.Pin
-		if !o.TryLock(ldlm.PR, part, &pin) {
+		switch {
+		case o.TryLock(ldlm.PR, part, &pin):
+			pin.Unlock()
+		case recalls:
+			o.ClaimAhead(part)
+		default:
 			o.LockAhead()
 		}
-		pin.Unlock()
 		return true
 	})
 }

@@ -80,18 +80,23 @@ func (c *OSC) readsNear() bool { return c.near.link.Load() != nil && !c.near.off
 // repliesFast reports whether small READs take less than Options.AheadWait.
 func (c *OSC) repliesFast() bool { return c.aheads.wait.Load() < int64(c.o.AheadWait) }
 
-// lockAheadEvery bounds how often LockAhead asks for one object.
+// lockAheadEvery bounds how often LockAhead and ClaimAhead ask for one object.
 const lockAheadEvery = time.Second
 
 // LockAhead asks in the background for a read lock on the whole object, for later calls of StartRead. It recalls no other client's lock.
-func (o *Object) LockAhead() {
+func (o *Object) LockAhead() { o.lockInBackground(whole, ldlm.Glimpse) }
+
+// ClaimAhead is LockAhead for bytes that are almost sure to be read. It recalls the write locks that other clients have on e.
+func (o *Object) ClaimAhead(e extent.Extent) { o.lockInBackground(e, 0) }
+
+func (o *Object) lockInBackground(e extent.Extent, flags ldlm.Flags) {
 	c, now := o.osc, time.Now().UnixNano()
 	last := o.lockedAhead.Load()
 	if c.locks == nil || o.Lockless() || now-last < int64(lockAheadEvery) || !o.lockedAhead.CompareAndSwap(last, now) {
 		return
 	}
 	v := o.newCover()
-	r := lockcache.Request{Res: ldlm.ObjectRes(o.id), Mode: ldlm.PR, Extent: whole, Flags: ldlm.Glimpse, Data: v, By: o.job.asker()}
+	r := lockcache.Request{Res: ldlm.ObjectRes(o.id), Mode: ldlm.PR, Extent: e, Flags: flags, Data: v, By: o.job.asker()}
 	started := c.spawn(func() {
 		// No Pin is made of the grant: the object may belong to another file by then, and a Pin would name this one as its home.
 		g, err := c.locks.Acquire(&c.life, &r)

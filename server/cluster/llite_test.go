@@ -330,7 +330,7 @@ func TestLliteParameters(t *testing.T) {
 		}
 	}
 	expect("max_read_ahead_mb", "16")
-	expect("max_read_ahead_per_file_mb", "4")
+	expect("max_read_ahead_per_file_mb", "16")
 	expect("max_cached_mb", "users: 1\nmax_cached_mb: 64\nused_mb: 0\nunused_mb: 64\nmax_read_ahead_mb: 16\nused_read_ahead_mb: 0")
 	for _, x := range []struct {
 		name, value string
