@@ -6,7 +6,7 @@ import (
 )
 
 // lockMemory is the last measurement of what locks cost. Measuring walks the resource table, so it is done at most once in
-// memoryAge, and takes a fiftieth of the time at most.
+// memoryAge, and less often the larger the table is: an open dashboard asks every second.
 type lockMemory struct {
 	mu   sync.Mutex
 	each int64     // guarded by mu
@@ -14,25 +14,24 @@ type lockMemory struct {
 }
 
 const (
-	memoryAge   = 2 * time.Second
-	memoryShare = 50
+	memoryAge = 2 * time.Second
+	// ageByResource comes to 30 s for 100,000 resources, like the age of the table's own statistics.
+	ageByResource = 300 * time.Microsecond
 )
 
 // BytesPerLock is the memory of the namespace's locks, with their resources, handles and chains, by the number of locks; 0 while
-// there are none. It may be some seconds old.
+// there are none. It is as old as the last measurement.
 func (s *Server) BytesPerLock() int64 {
 	m := &s.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	began := time.Now()
-	if began.Before(m.next) {
+	if time.Now().Before(m.next) {
 		return m.each
 	}
 	st := s.ns.Stats()
 	if m.each = 0; st.Locks > 0 {
 		m.each = (st.LockBytes + st.Table.Bytes) / st.Locks
 	}
-	ended := time.Now()
-	m.next = ended.Add(max(memoryAge, memoryShare*ended.Sub(began)))
+	m.next = time.Now().Add(max(memoryAge, time.Duration(st.Resources)*ageByResource))
 	return m.each
 }

@@ -333,12 +333,7 @@ func (f *feed) past() past {
 
 // every calls do at each interval until ctx ends.
 func every(ctx context.Context, interval time.Duration, do func()) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-cadence.Pause(interval):
-			do()
-		}
+	for cadence.Await(ctx, interval) {
+		do()
 	}
 }

@@ -3,6 +3,7 @@
 package cadence
 
 import (
+	"context"
 	"os"
 	"time"
 )
@@ -26,4 +27,14 @@ func Pause(period time.Duration) <-chan time.Time {
 		wait += period
 	}
 	return time.After(wait)
+}
+
+// Await waits for Pause, and reports false if ctx has ended first.
+func Await(ctx context.Context, period time.Duration) bool {
+	select {
+	case <-Pause(period):
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/base/cadence"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/store"
 )
@@ -165,7 +166,8 @@ func (g *Group) absence() (a membership.Absence) {
 
 // standBy runs until ctx ends, and does nothing while the replica takes part.
 func (g *Group) standBy(ctx context.Context) {
-	for due := bootTime(0); sleep(ctx, renewTicks*g.o.tick); {
+	period := g.o.tick * 5 / 2 // 250 ms by default, which an idle MDS wakes for anyway.
+	for due := bootTime(0); cadence.Await(ctx, period); {
 		if g.absence().Kind == "" {
 			g.informant.Store(nil)
 			continue

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/base/cadence"
 	"github.com/strakefs/strake/internal/snapshots"
 )
 
@@ -80,7 +81,7 @@ func (s *scheduler) status() (schedule string, overdue []snapshots.Overdue) {
 }
 
 func (s *scheduler) run() {
-	for sleep(s.m.life, lookEvery) == nil {
+	for cadence.Await(s.m.life, lookEvery) {
 		s.mu.Lock()
 		schedule := slices.Clone(s.schedule)
 		s.mu.Unlock()
