@@ -3,6 +3,7 @@ package osc
 import (
 	"context"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/extent"
@@ -80,19 +81,19 @@ func (c *OSC) readsNear() bool { return c.near.link.Load() != nil && !c.near.off
 // repliesFast reports whether small READs take less than Options.AheadWait.
 func (c *OSC) repliesFast() bool { return c.aheads.wait.Load() < int64(c.o.AheadWait) }
 
-// lockAheadEvery bounds how often LockAhead and ClaimAhead ask for one object.
+// lockAheadEvery bounds how often LockAhead and ClaimAhead each ask for one object.
 const lockAheadEvery = time.Second
 
 // LockAhead asks in the background for a read lock on the whole object, for later calls of StartRead. It recalls no other client's lock.
-func (o *Object) LockAhead() { o.lockInBackground(whole, ldlm.Glimpse) }
+func (o *Object) LockAhead() { o.lockInBackground(whole, ldlm.Glimpse, &o.lockedAhead) }
 
 // ClaimAhead is LockAhead for bytes that are almost sure to be read. It recalls the write locks that other clients have on e.
-func (o *Object) ClaimAhead(e extent.Extent) { o.lockInBackground(e, 0) }
+func (o *Object) ClaimAhead(e extent.Extent) { o.lockInBackground(e, 0, &o.claimedAhead) }
 
-func (o *Object) lockInBackground(e extent.Extent, flags ldlm.Flags) {
+func (o *Object) lockInBackground(e extent.Extent, flags ldlm.Flags, askedAt *atomic.Int64) {
 	c, now := o.osc, time.Now().UnixNano()
-	last := o.lockedAhead.Load()
-	if c.locks == nil || o.Lockless() || now-last < int64(lockAheadEvery) || !o.lockedAhead.CompareAndSwap(last, now) {
+	last := askedAt.Load()
+	if c.locks == nil || o.Lockless() || now-last < int64(lockAheadEvery) || !askedAt.CompareAndSwap(last, now) {
 		return
 	}
 	v := o.newCover()

@@ -61,8 +61,8 @@ type Object struct {
 
 	// See copy.go.
 	isCopy, excused, abandoned atomic.Bool
-	// lockedAhead is when LockAhead has asked last, in Unix nanoseconds.
-	lockedAhead atomic.Int64
+	// lockedAhead and claimedAhead are when LockAhead and ClaimAhead have asked last, in Unix nanoseconds.
+	lockedAhead, claimedAhead atomic.Int64
 	// wasAsked says that a lock was requested with Ask.ExactAfterFirst.
 	wasAsked atomic.Bool
 	// reserved is set from Reserve to EndReservation.
