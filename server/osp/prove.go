@@ -13,7 +13,6 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/base/cadence"
 	"github.com/strakefs/strake/server/internal/incarnation"
 	"github.com/strakefs/strake/store"
 )
@@ -87,7 +86,14 @@ func (s *Set) startProving() (err error) {
 		return errLaterMDT(ost)
 	}
 	s.done.Go(func() {
-		for cadence.Await(s.ctx, proveEvery) {
+		tick := time.NewTicker(proveEvery)
+		defer tick.Stop()
+		for {
+			select {
+			case <-s.ctx.Done():
+				return
+			case <-tick.C:
+			}
 			if s.complete.Load() { // The MDT has read its replay point by then.
 				_ = s.savePositions(s.ctx) // A device that has stopped says so itself.
 			}
