@@ -171,7 +171,8 @@ func TestDashboardCost(t *testing.T) {
 	}
 	m := newMounts(t, 2)
 	shell(t, m.at[0], "seq 100000 | xargs touch; sync .; ls -l "+m.at[1]+" >/dev/null") // full caches take longer to measure
-	const settle, length = 10 * time.Second, 60 * time.Second
+	// Go collects an idle heap every two minutes. A shorter measurement would charge that to one of the two, and not to the other.
+	const settle, length = 10 * time.Second, 2 * time.Minute
 	time.Sleep(settle)
 	alone := m.coreShares(t, length)
 	browsertest.Run(t, "watch.mjs", map[string]any{"url": m.mdsNode(t).pageURL()}, func([]string) string {

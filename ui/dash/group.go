@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/base/cadence"
 	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/membership"
 )
@@ -188,8 +189,8 @@ func (s *Server) connects() uint64 {
 // since a new MGS knows no process and could not name one that falls silent. told and connects are from before the last report.
 func (s *Server) awaitReport(ctx context.Context, told *Self, connects uint64, wait time.Duration) error {
 	for ; wait > tellAgain; wait -= tellAgain {
-		if err := pause(ctx, tellAgain); err != nil {
-			return err
+		if !cadence.Await(ctx, tellAgain) {
+			return ctx.Err()
 		}
 		if s.connects() != connects {
 			return nil
