@@ -18,6 +18,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/heal"
+	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/ost"
@@ -66,6 +67,7 @@ func newTestbed(t *testing.T) *testbed {
 		name := osp.TargetName("strake", i)
 		o, err := ost.New(t.Context(), ost.Options{Name: name, FSName: "strake", Device: device, Log: b.log.Logger})
 		b.must(err)
+		b.serveDamaged(o, device)
 		server := b.serve(name, o)
 		t.Cleanup(func() { b.close(server.Close, o.Close) })
 		b.ostDevices = append(b.ostDevices, device)
@@ -102,6 +104,24 @@ func (b *testbed) serve(address string, t rpc.Target) *rpc.Server {
 	b.must(err)
 	go func() { _ = server.Serve(l) }()
 	return server
+}
+
+// intactDatabase is enough for a scrubber that makes no pass.
+type intactDatabase struct {
+	store.KV
+	store.Verifier
+}
+
+func (intactDatabase) Damaged() []store.Damage { return nil }
+
+// serveDamaged lets an OST list its damaged files.
+func (b *testbed) serveDamaged(o *ost.OST, device store.KV) {
+	s, err := scrub.New(scrub.Options{
+		Target: o.Scrub(), Database: intactDatabase{KV: device}, Table: o.ScrubTable(),
+		Load: o.Target().Requests, Recovering: o.Target().Recovering, Log: b.log.Logger,
+	})
+	b.must(err)
+	o.Target().ServeDamaged(s.Serve)
 }
 
 func (b *testbed) startMDT(device *memdev.Device) {
