@@ -19,11 +19,14 @@
 //  3. For lctl, add a cobra command to the list in ui/lctl/lctl.go. It gets a process from session.mgs, calls param.Do
 //     and prints the reply. Raise Process.Patience if the command can take over 10 s.
 //  4. For the button, add a changeRoute to ui/dash/routes.go. Its function describes the change and ends in
-//     planCommand, as planAccountRemoval does. The page calls the route with preview(), as in
-//     assets/src/pages/snapshots.tsx.
+//     planCommand, as planAccountRemoval does. The page calls the route with preview(), which order() and form()
+//     of assets/src/pages/cluster-changes.ts wrap.
 //
 // What concerns one process rather than the file system is a parameter of fs/stats. Work that reports progress and
 // can be cancelled, such as a drain, is a job of package admin.
+//
+// A handler runs in the leader's process alone. What all targets must follow, also after a restart, is a permanent
+// parameter: send [Permanent], as the buttons of ui/dash/limitchange.go do.
 //
 // # Invariants
 //

@@ -33,6 +33,10 @@
 //
 // Repair, compare and copy end with a pass over all snapshots (history.go).
 //
+// A new reason to move a copy needs no new step. Name the objects and their destinations in departures, and pass those
+// to a campaign, as balancer.drain does (move.go). A copy goes only to OSTs of the pool that its layout names
+// (view.suits).
+//
 // To add a kind of step:
 //
 //  1. In plan.go, add its constant and its name before those of settle, and have situation.plan say when a file needs
@@ -42,7 +46,9 @@
 //  3. Write it as a method of the part that has its state, and call that in stepRunner.run (steps.go). Move bytes by a
 //     pass, then call copier.confirm, and only then let work.change rely on them. The step may end at any point, so
 //     situation.tidy or its next run must cope with what it leaves.
-//  4. Test it on a testbed, as mirrors_test.go does.
+//  4. See that its files get a job. Healer.sweep finds only those in the MDT's heal queue, and those that need a transfer
+//     and use an OST of fileCounts.misplaced.
+//  5. Test it on a testbed, as mirrors_test.go does.
 //
 // # Words
 //
