@@ -49,7 +49,9 @@ func (t *trashSpace) CatchUp(ctx context.Context) error {
 func (t *trashSpace) Relieve(ctx context.Context) error {
 	for _, o := range t.m.objects.OSTs() {
 		s, known := o.Space()
-		if bytes, inodes := lackOf(s); known && o.Up() && (bytes > 0 || inodes > 0 || o.State() == "full") {
+		bytes, inodes := lackOf(s)
+		lacksSpace := bytes > 0 || inodes > 0
+		if known && o.Up() && (lacksSpace || o.State() == "full") {
 			if err := t.forOST(ctx, o, 0); err != nil && err != errNoTrash {
 				return fmt.Errorf("making room on %s: %w", o.Name(), err)
 			}

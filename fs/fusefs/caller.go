@@ -39,7 +39,9 @@ type callers struct {
 }
 
 func (c *callers) init(o *Options) {
-	c.proc, c.checked, c.stripsSgid = procfs.Mount(), checkedClaims(o), kernelStripsSgid()
+	c.proc = procfs.Mount()
+	c.checked = checkedClaims(o)
+	c.stripsSgid = kernelStripsSgid()
 	c.removers = remover.New(c.proc)
 }
 

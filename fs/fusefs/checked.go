@@ -48,7 +48,8 @@ func kernelStripsSgid() bool {
 
 // claims are those that hold for every request with an opcode.
 func (c *callers) claims(opcode uint32) attr.Claims {
-	if c.checked != 0 && c.stripsSgid && (opcode == kernelCreate || opcode == kernelMknod || opcode == kernelTmpfile) {
+	createsFile := opcode == kernelCreate || opcode == kernelMknod || opcode == kernelTmpfile
+	if c.checked != 0 && c.stripsSgid && createsFile {
 		return c.checked | attr.ClaimSetGID
 	}
 	return c.checked

@@ -190,7 +190,8 @@ func (s *server) serveHeld(requests []*heldRequest) {
 	}
 	for _, r := range requests {
 		b, h := newBuffers(), r.header()
-		b.in[0], b.unique = r.bytes, h.Unique
+		b.in[0] = r.bytes
+		b.unique = h.Unique
 		if isFrequent(h) {
 			s.serving[h.Unique] = b
 		}

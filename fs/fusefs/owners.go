@@ -25,7 +25,8 @@ func (f *FS) nameOwner(who *mdc.Caller, h *fuse.InHeader) {
 		known = !ok || cached == owner.Ownership
 	}
 	if known {
-		who.Victims[0], who.Owners[0] = f.node(h.NodeId).Ino(), owner.Ownership
+		who.Victims[0] = f.node(h.NodeId).Ino()
+		who.Owners[0] = owner.Ownership
 	}
 }
 
@@ -38,7 +39,8 @@ func (f *FS) nameVictims(who *mdc.Caller, names ...dirName) {
 			node = f.number(child)
 		}
 		if owner, known := f.cache.Inodes.CheckedOwner(node, who.PID); known {
-			who.Victims[i], who.Owners[i] = f.node(node).Ino(), owner.Ownership
+			who.Victims[i] = f.node(node).Ino()
+			who.Owners[i] = owner.Ownership
 		}
 	}
 }

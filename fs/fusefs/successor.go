@@ -157,7 +157,8 @@ func (n *Successor) serve(m *Mount, o *MountOptions, held [][]byte) {
 	_ = unix.SetNonblock(n.kept.Connection, false) // It fails only for a bad descriptor.
 	m.server = makeServer(n.kept.Connection, f, o)
 	b := newBuffers()
-	b.in[0], b.out[0] = n.kept.Init, b.smallOut[:]
+	b.in[0] = n.kept.Init
+	b.out[0] = b.smallOut[:]
 	m.server.init(b)
 	m.server.handle(b) // go-fuse learns the kernel's version. The reply is dropped: the kernel keeps what the first worker has agreed to.
 	requests := make([]*heldRequest, len(held))

@@ -74,7 +74,8 @@ func (s *Seal) clone() *Seal {
 		return nil
 	}
 	c := *s
-	c.Shards, c.Objects = slices.Clone(s.Shards), slices.Clone(s.Objects)
+	c.Shards = slices.Clone(s.Shards)
+	c.Objects = slices.Clone(s.Objects)
 	return &c
 }
 
@@ -292,13 +293,16 @@ func (c *Component) checkCode() error {
 		return nil
 	case len(c.Stripes) == 0:
 		return bad("is sealed, and has no objects")
-	case c.Seal.Coded && (len(c.Seal.Shards) != len(c.Stripes) || len(c.Copies) != len(c.Stripes)), !c.Seal.Coded && len(c.Seal.Shards) > 0:
+	case c.Seal.Coded && (len(c.Seal.Shards) != len(c.Stripes) || len(c.Copies) != len(c.Stripes)),
+		!c.Seal.Coded && len(c.Seal.Shards) > 0:
 		return bad("does not have one copy and one length for each coded stripe")
 	}
 	for i, o := range c.Seal.Objects {
 		known := int(o.Index) < len(c.Stripes)+c.SetCount()*int(c.Code.Parity)
 		inOrder := i == 0 || compareCopies(c.Seal.Objects[i-1], o) < 0
-		if !known || !inOrder || (o.State != Syncing && (o.State != InSync || !c.IsParity(o.Index) || !c.Seal.Coded)) {
+		codedParity := c.Seal.Coded && c.IsParity(o.Index)
+		validState := o.State == Syncing || (o.State == InSync && codedParity)
+		if !known || !inOrder || !validState {
 			return bad(fmt.Sprintf("has an object on OST %d that is out of order, or of no valid index or state", o.OST))
 		}
 	}

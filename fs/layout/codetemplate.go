@@ -29,7 +29,8 @@ func DefaultCoded(code Code) Layout {
 
 // SetCode gives a component of a template a code, the mirrors that this needs, and unless it has a stripe count, one set of stripes.
 func (c *Component) SetCode(code Code) {
-	c.Code, c.Mirrors = code, NewMirrors(int(code.Parity)+1)
+	c.Code = code
+	c.Mirrors = NewMirrors(int(code.Parity) + 1)
 	if c.StripeCount == 0 && len(c.Wanted) == 0 {
 		c.StripeCount = uint32(code.Data)
 	}
@@ -50,7 +51,9 @@ func (l *Layout) followCoded(i int) {
 	next.Release()
 	next.ID = l.Gen
 	next.Flags = next.Flags & FlagsOfUsers
-	next.Wanted, next.Mirrors, next.Extent = nil, slices.Clone(next.Mirrors), reserve.Extent
+	next.Wanted = nil
+	next.Mirrors = slices.Clone(next.Mirrors)
+	next.Extent = reserve.Extent
 	next.StripeCount = max(next.StripeCount, uint32(next.Code.Data)) // OSTs may have been down when the one before got its objects.
 
 	step := reserve.StripeSize

@@ -153,7 +153,11 @@ func (l *Layout) Fail(object Stripe, gen uint32) bool {
 	if o != nil && c.Seal != nil && !slices.Contains(c.Copies, *o) { // No client writes the objects of a seal.
 		return false
 	}
-	if o == nil || o.State == Failed || o.State == Stale || (o.State == InSync && (!l.Unsettled || !c.Covers(o.Index, object, gen))) {
+	if o == nil || o.State == Failed || o.State == Stale {
+		return false
+	}
+	mustStayInSync := o.State == InSync && (!l.Unsettled || !c.Covers(o.Index, object, gen))
+	if mustStayInSync {
 		return false
 	}
 	o.State = Failed
@@ -194,7 +198,8 @@ func inSync(copies []Copy, object Stripe) bool {
 // Expand makes the objects of a component without mirrors its first mirror, so that copies can be added.
 func (c *Component) Expand() {
 	if len(c.Mirrors) == 0 && c.Pattern != OnMDT {
-		c.Mirrors, c.Copies = NewMirrors(1), slices.Collect(c.Objects)
+		c.Copies = slices.Collect(c.Objects)
+		c.Mirrors = NewMirrors(1)
 	}
 }
 

@@ -75,7 +75,8 @@ func appendUvarints(b []byte, numbers ...uint64) []byte {
 
 // mirrors completes l, whose primaries have been decoded, from the whole encoding.
 func (d *decoder) mirrors(l *Layout, whole []byte) {
-	d.b, l.Unsettled = whole[mirroredHeader+len(PrimariesOf(whole)):], IsUnsettled(whole)
+	d.b = whole[mirroredHeader+len(PrimariesOf(whole)):]
+	l.Unsettled = IsUnsettled(whole)
 	for i := range l.Components {
 		c := &l.Components[i]
 		for n := d.uvarint(MaxMirrors); n > 0 && d.err == nil; n-- {
@@ -94,8 +95,10 @@ func (d *decoder) mirrors(l *Layout, whole []byte) {
 func (d *decoder) copies(list []Copy, maxIndex uint64) []Copy {
 	for n := d.uvarint(MaxStripes * MaxCopies); n > 0 && d.err == nil; n-- {
 		o := Copy{Index: StripeIndex(d.uvarint(maxIndex)), Mirror: uint16(d.uvarint(math.MaxUint16)), State: CopyState(d.uvarint(uint64(Syncing)))}
-		o.Since, o.OST = uint32(d.uvarint(math.MaxUint32)), OSTIndex(d.uvarint(math.MaxUint32))
-		o.Object.Group, o.Object.ID = uint32(d.uvarint(math.MaxUint32)), d.uvarint(math.MaxUint64)
+		o.Since = uint32(d.uvarint(math.MaxUint32))
+		o.OST = OSTIndex(d.uvarint(math.MaxUint32))
+		o.Object.Group = uint32(d.uvarint(math.MaxUint32))
+		o.Object.ID = d.uvarint(math.MaxUint64)
 		list = append(list, o)
 	}
 	return list

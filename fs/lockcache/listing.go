@@ -87,7 +87,9 @@ func (l *Listing) pinMemberLocked(res ldlm.ResID, bits ldlm.Bits, lease *dirLeas
 	t := l.t
 	m, slot := t.findLocked(res)
 	moves := m != nil && m.lease != lease // Its former lease has lost some of the bits.
-	if l.mayBeSplitLocked(res) || (m != nil && m.state != memberHeld) || (moves && m.pins > 0) {
+	notHeld := m != nil && m.state != memberHeld
+	movesWhilePinned := moves && m.pins > 0
+	if l.mayBeSplitLocked(res) || notHeld || movesWhilePinned {
 		return 0
 	}
 	if _, ok := t.c.ns.Match(&ldlm.Wanted{Res: lease.res, Modes: ldlm.PR, Bits: bits}); !ok {

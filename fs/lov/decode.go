@@ -238,7 +238,8 @@ func (d *decoding) apply(o *coded, b []byte) error {
 	}
 	shards, sources := make([]int, len(d.read)), make([][]byte, len(d.read))
 	for i, r := range d.read {
-		shards[i], sources[i] = r.shard, *r.buffer
+		shards[i] = r.shard
+		sources[i] = *r.buffer
 	}
 	recipe, err := erasure.NewRecipe(o.set.Code, shards, o.shard)
 	if err != nil {

@@ -16,7 +16,8 @@ import (
 // AddMDT lets the set's files have DoM components, and returns the set that caches these. The caller closes it.
 // Precondition: no file is open.
 func (s *Set) AddMDT(m *mdc.MDC, locks *lockcache.Cache) *dom.Set {
-	s.mdc, s.dom = m, dom.NewSet(m, locks, &s.kernel)
+	s.mdc = m
+	s.dom = dom.NewSet(m, locks, &s.kernel)
 	return s.dom
 }
 

@@ -57,7 +57,8 @@ func (m *mirror) newPins(sp *span) *copyPins {
 	if p == nil {
 		p = new(copyPins)
 	}
-	p.pool, sp.pin.copies = pool, p
+	p.pool = pool
+	sp.pin.copies = p
 	return p
 }
 
@@ -152,7 +153,8 @@ func (m *mirror) lockAll(ctx context.Context, a osc.Ask, p *copyPins) error {
 // isFaultOfCopy reports whether another copy might not have this error.
 func isFaultOfCopy(ctx context.Context, err error) bool {
 	kind := status.Of(err)
-	return ctx.Err() == nil && (kind == status.IO || kind == status.TimedOut || kind == status.NotConnected)
+	ostFailed := kind == status.IO || kind == status.TimedOut || kind == status.NotConnected
+	return ctx.Err() == nil && ostFailed
 }
 
 // Mirrored reports whether the layout that was last known has copies.

@@ -174,7 +174,9 @@ func (q copyWrite) inTurn(ctx context.Context) (int, error) {
 		case !decided:
 			var n int
 			if n, out[i] = q.to(ctx, i); isRefusal(out[i]) {
-				q.b, refusal, out[i] = q.b[:n], out[i], nil
+				q.b = q.b[:n]
+				refusal = out[i]
+				out[i] = nil
 			}
 			decided = out[i] == nil
 		case status.Of(refusal) == status.NoSpace && q.m.readable.has(i):

@@ -54,7 +54,8 @@ func (m *MDC) OpenAhead(ctx context.Context, c *Caller, flags uint32, files []Ah
 	bulk := r.Into
 	for i, p := range entries {
 		if p != nil {
-			e.Bytes, bulk = bulk[:reply.DataSizes[i]], bulk[reply.DataSizes[i]:]
+			e.Bytes = bulk[:reply.DataSizes[i]]
+			bulk = bulk[reply.DataSizes[i]:]
 		}
 		if p != nil && m.takeAhead(&window, p, &e) {
 			take(i, &e)

@@ -51,7 +51,8 @@ func (s Sums) Verify(b []byte, off, n int) bool {
 	for at := 0; at < len(b); at += BlockBytes {
 		check, sum := CheckSum, uint32(zerosSum)
 		if i := (off + at) / BlockBytes * entryBytes; i+entryBytes <= len(s) {
-			check, sum = Check(s[i]), binary.LittleEndian.Uint32(s[i+1:])
+			check = Check(s[i])
+			sum = binary.LittleEndian.Uint32(s[i+1:])
 		}
 		switch {
 		case check == CheckSum && at >= n && sum == zerosSum:

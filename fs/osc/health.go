@@ -71,7 +71,8 @@ func (p *probe) step(s signs) Health {
 		}
 		return 0
 	}
-	p.disconnected, p.silent = count(p.disconnected, !s.connected), count(p.silent, s.pinging)
+	p.disconnected = count(p.disconnected, !s.connected)
+	p.silent = count(p.silent, s.pinging)
 	p.stalled = count(p.stalled, s.diskBusy && !s.diskDone && s.connected && p.silent < awayAfter)
 	p.slowLeft = max(p.slowLeft-probeEvery, 0)
 	p.hungLeft = max(p.hungLeft-probeEvery, 0)

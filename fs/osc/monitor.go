@@ -130,14 +130,16 @@ func (c *OSC) startMonitorLocked() {
 
 // observe ages the Waits by one step, and returns the signs and whether anything waits.
 func (m *monitor) observe() (s signs, waiting bool) {
-	s.connected, s.pinging = m.connected(), m.pinging.Load()
+	s.connected = m.connected()
+	s.pinging = m.pinging.Load()
 	s.away = m.away.Load()
 	s.noShare = m.noShare.Swap(false)
 	s.noShareNearby = m.noShareNearby.Swap(false)
 	suspected := m.suspected.Swap(false)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s.diskDone, m.diskDone = m.diskDone, false
+	s.diskDone = m.diskDone
+	m.diskDone = false
 	if m.conn != nil {
 		progress := m.conn.QueueProgress()
 		s.diskDone = s.diskDone || progress != m.progress

@@ -98,7 +98,8 @@ func (w *Wait) End() (notNeeded bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	last := m.waits[len(m.waits)-1]
-	m.waits[w.place], last.place = last, w.place
+	m.waits[w.place] = last
+	last.place = w.place
 	m.waits = m.waits[:len(m.waits)-1]
 	if w.err == nil {
 		m.diskDone = m.diskDone || w.purpose&OnDisk != 0

@@ -11,7 +11,8 @@ import (
 func (d *driver) ping(now time.Time) time.Duration {
 	interval, patience := pingInterval, d.i.silence(now)
 	if d.m.replicated { // One slow reply, as during an election, must not lengthen the next failover.
-		interval, patience = replicaPingInterval, time.Duration(d.i.times.min.Load())
+		interval = replicaPingInterval
+		patience = time.Duration(d.i.times.min.Load())
 	}
 	next, dead := interval, interval+patience
 	if d.ls.bulks != nil {

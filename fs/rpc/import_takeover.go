@@ -12,7 +12,8 @@ func (i *Import) Detach() takeover.Export {
 	i.mu.Lock()
 	export := i.export
 	i.mu.Unlock()
-	export.LastCommitted, export.Acknowledged = i.committed.Load(), i.acknowledged.Load()
+	export.LastCommitted = i.committed.Load()
+	export.Acknowledged = i.acknowledged.Load()
 	i.table.mu.Lock()
 	defer i.table.mu.Unlock()
 	export.Sequence = i.table.seq

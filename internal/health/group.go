@@ -266,7 +266,10 @@ func (c *Cluster) outageWith(r *membership.Replica, found []admin.Finding) int {
 	return slices.IndexFunc(found, func(f admin.Finding) bool {
 		return slices.ContainsFunc(f.Targets, func(a admin.Affected) bool {
 			t := c.Target(a.Name)
-			return t != nil && t.inOutage() && (t.Address == r.Address || (hostDead && onHost(t.Address)))
+			if t == nil || !t.inOutage() {
+				return false
+			}
+			return t.Address == r.Address || (hostDead && onHost(t.Address))
 		})
 	})
 }

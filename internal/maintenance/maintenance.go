@@ -133,7 +133,8 @@ func sameHostname(hostname, name string) bool {
 		first, _, _ := strings.Cut(name, ".")
 		return first
 	}
-	return hostname != "" && (strings.EqualFold(hostname, name) || strings.EqualFold(short(hostname), name) || strings.EqualFold(hostname, short(name)))
+	sameWithoutDomain := strings.EqualFold(short(hostname), name) || strings.EqualFold(hostname, short(name))
+	return hostname != "" && (strings.EqualFold(hostname, name) || sameWithoutDomain)
 }
 
 // String says who has which host, and how that ends.

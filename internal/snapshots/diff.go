@@ -72,7 +72,8 @@ func ParseDiffQuery(text string) (q DiffQuery, ok bool) {
 	if len(parts) != 3 {
 		return q, false
 	}
-	q.Old, q.New = parts[0], parts[1]
+	q.Old = parts[0]
+	q.New = parts[1]
 	at := &q.Cursor
 	_, err := fmt.Sscanf(parts[2], cursorFormat, &at.Epoch, &at.Seq, &at.OID, &at.Position)
 	return q, err == nil && q.String() == text

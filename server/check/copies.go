@@ -78,7 +78,8 @@ func badCopy(f *mdt.File, o *ostRound, c layout.Copy) *issue {
 // addForHealer adds an issue whose repair is to queue its file.
 func (r *round) addForHealer(i *issue) {
 	problem := &mdt.Problem{Kind: KindBadCopy, FID: i.f}
-	i.order, i.fix = fileOrder(KindBadCopy, i.f), func(p *repairer) (string, error) { return p.mdt.Fix(p.ctx, problem) }
+	i.order = fileOrder(KindBadCopy, i.f)
+	i.fix = func(p *repairer) (string, error) { return p.mdt.Fix(p.ctx, problem) }
 	r.add(i)
 }
 
@@ -136,7 +137,8 @@ func (r *round) sizingCopy(f *mdt.File, c *layout.Component, k layout.StripeInde
 		x := o.find(object.Object.ID)
 		all = append(all, x)
 		// A writer that has died may have left the primary longer, and the others will follow it.
-		allowed := !f.SizeValid || x.size <= c.ObjectSize(k, f.Size) || (f.Layout.Unsettled && object.Stripe == c.Stripes[k])
+		mayBeLonger := func() bool { return f.Layout.Unsettled && object.Stripe == c.Stripes[k] }
+		allowed := !f.SizeValid || x.size <= c.ObjectSize(k, f.Size) || mayBeLonger()
 		if allowed && (best == nil || x.size > best.size) {
 			best = x
 			chosen = object.Stripe

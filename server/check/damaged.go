@@ -204,7 +204,8 @@ func (r *run) nameFiles(ctx context.Context, p *round) {
 		}
 		switch {
 		case len(files) == 1:
-			i.finding.FID, i.finding.Path = files[0].String(), paths[0]
+			i.finding.FID = files[0].String()
+			i.finding.Path = paths[0]
 		case len(files) > pathsShown:
 			i.finding.Detail += fmt.Sprintf("; it concerns %s and %d more", strings.Join(paths, ", "), len(files)-pathsShown)
 		case len(files) > 0:
@@ -216,8 +217,12 @@ func (r *run) nameFiles(ctx context.Context, p *round) {
 // filesIn returns the inodes that have lost records in a damaged range of a target.
 func (r *round) filesIn(name string, d *store.Damage) (files []fid.FID) {
 	if name != r.s.mdt.name {
+		keyedByObject := d.Table == "objects" || d.Table == "sums"
 		for _, o := range r.osts {
-			for i := 0; o.side != nil && o.side.name == name && (d.Table == "objects" || d.Table == "sums") && i < len(o.refs); i++ {
+			if o.side == nil || o.side.name != name || !keyedByObject {
+				continue
+			}
+			for i := range o.refs {
 				if overlaps(d, fid.ObjectID{Group: r.s.mdt.index, ID: o.refs[i].id}.AppendKey(nil)) {
 					files = append(files, fid.FromIno(o.refs[i].ino))
 				}
@@ -251,7 +256,8 @@ func (r *run) noteLostNames() {
 	}
 	for _, i := range slices.Clone(r.order) {
 		p := i.problem
-		if p == nil || !slices.ContainsFunc(m.db.damage, func(d store.Damage) bool { return d.Table == "dirent" && overlaps(&d, p.FID.AppendKey(nil)) }) {
+		hitsEntries := func(d store.Damage) bool { return d.Table == "dirent" && overlaps(&d, p.FID.AppendKey(nil)) }
+		if p == nil || !slices.ContainsFunc(m.db.damage, hitsEntries) {
 			continue
 		}
 		detail := "its inode and some of its entries are lost, so files may be gone whose names are not known"
@@ -294,7 +300,8 @@ func (r *run) pathOf(ctx context.Context, f fid.FID) string {
 		if !known {
 			break
 		}
-		names, f = append(names, l.Name), l.Folder
+		names = append(names, l.Name)
+		f = l.Folder
 	}
 	names = append(names, f.String())
 	slices.Reverse(names)

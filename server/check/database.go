@@ -169,12 +169,16 @@ func (r *run) noteDamage(ctx context.Context, db *database) error {
 
 // noteWhole notes a finding about a database as a whole, which no round finds again.
 func (r *run) noteWhole(db *database, i *issue) {
-	i.key, i.once, i.finding.Target = db.dir+" "+db.name()+" "+i.key, true, db.name()
+	i.key = db.dir + " " + db.name() + " " + i.key
+	i.once = true
+	i.finding.Target = db.name()
 	if db.replica != nil && db.dev != nil { // All replicas have the target's name.
 		i.finding.Detail = "in " + db.dir + ": " + i.finding.Detail
 	}
 	if r.found[i.key] == nil {
-		r.found[i.key], r.order, db.findings = i, append(r.order, i), append(db.findings, i)
+		r.found[i.key] = i
+		r.order = append(r.order, i)
+		db.findings = append(db.findings, i)
 	}
 }
 

@@ -92,7 +92,8 @@ func (r *run) inspectFiles(db *database) {
 	note := func(name, what string, err error) *Finding {
 		path := filepath.Join(db.dir, name)
 		i := &issue{key: "file " + path, once: true, finding: Finding{Kind: KindBadFile, Target: db.name(), Detail: fmt.Sprintf("%s, %s: %v", path, what, err)}}
-		r.found[i.key], r.order = i, append(r.order, i)
+		r.found[i.key] = i
+		r.order = append(r.order, i)
 		return &i.finding
 	}
 	if db.replica != nil && db.replica.err != nil {

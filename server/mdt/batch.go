@@ -176,7 +176,8 @@ func (h *Handler) countBatch(m *wirepb.BatchRequest, began attr.Time) {
 		if op, counts := jobOpOf(c); counts && len(job) > 0 {
 			h.jobs.Add(job, op, each, now)
 		}
-		if kind == wire.ChangeAppend || (kind == wire.ChangeCreate && c.Mode&attr.TypeMask == attr.TypeFile && !c.Unnamed) {
+		createsNamedFile := kind == wire.ChangeCreate && c.Mode&attr.TypeMask == attr.TypeFile && !c.Unnamed
+		if kind == wire.ChangeAppend || createsNamedFile {
 			h.countBytes(job, jobWriteBytes, cmp.Or(len(c.Value), int(c.VoidBytes)), began)
 			h.stats.writeBytes.Add(int64(len(c.Value)))
 		}

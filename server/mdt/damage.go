@@ -50,7 +50,8 @@ func replyDamaged(q *request, d *record.Dirent, err error) error {
 	}
 	q.child = mdd.StandIn(&q.folder, d)
 	r := q.entryReply(&q.child)
-	r.Damaged, q.c.Reply = true, r
+	r.Damaged = true
+	q.c.Reply = r
 	return nil
 }
 

@@ -28,7 +28,9 @@ type oldHolders struct {
 }
 
 func (l *oldHolders) init(o *Options) {
-	l.clock, l.started, l.lease = o.Clock, o.Clock(), cmp.Or(o.EvictAfter, target.EvictAfterDefault)/2
+	l.clock = o.Clock
+	l.started = o.Clock()
+	l.lease = cmp.Or(o.EvictAfter, target.EvictAfterDefault) / 2
 	l.exports = map[*export]struct{}{}
 	l.evicted = map[fid.FID]time.Time{}
 }

@@ -47,7 +47,8 @@ func openAhead(q *request) error {
 		}
 		q.op.Locks.Release()
 		bulk = bulk[:len(bulk)+len(data)]
-		reply.Entries, reply.DataSizes = append(reply.Entries, encoded), append(reply.DataSizes, uint32(len(data)))
+		reply.Entries = append(reply.Entries, encoded)
+		reply.DataSizes = append(reply.DataSizes, uint32(len(data)))
 		q.h.countBytes(m.Caller.GetJob(), jobReadBytes, len(data), q.op.By.Now)
 	}
 	q.h.stats.readBytes.Add(int64(len(bulk)))

@@ -92,7 +92,8 @@ func (s *suspects) each(ctx context.Context, fn func(fid.FID, *record.Suspect) e
 		from, err = mdd.ScanStep(s.h.dev, s.h.tables.Suspects, from, func(key, value []byte) bool {
 			f, badKey := record.ParseInodeKey(key)
 			if r, bad := record.DecodeSuspect(value); badKey == nil && bad == nil {
-				files, records = append(files, f), append(records, r)
+				files = append(files, f)
+				records = append(records, r)
 			}
 			return true
 		})

@@ -54,6 +54,7 @@ func notDeferred(why string) error { return status.Errorf(status.Again, "%s", wh
 // delegate serves DELEGATE. It waits for no client.
 func delegate(q *request) error {
 	m, r, policy := &wirepb.DelegateRequest{}, &wirepb.DelegateReply{}, q.guard.policy
+	restricted := func() bool { return policy.Frozen() || policy.Fenced() || policy.MapsAny() }
 	switch err := q.decode(m); {
 	case err != nil:
 		return err
@@ -61,7 +62,7 @@ func delegate(q *request) error {
 		return status.ReadOnly
 	case m.Restore != q.h.target.Recovering() || (m.Restore && !q.x.Restored):
 		return notDeferred("only a recovery takes delegations back, and it grants no new ones")
-	case (!m.Restore || len(m.Owners)+len(m.Dirs) > 0) && (policy.Frozen() || policy.Fenced() || policy.MapsAny()):
+	case (!m.Restore || len(m.Owners)+len(m.Dirs) > 0) && restricted():
 		return notDeferred("the client's nodemap maps ids, has a fileset or is read-only")
 	case !m.Restore && q.xs.limitedJobs.anyLimited(q.h.limiter, q.x, m.Owners):
 		return notDeferred("a rate limit applies to the user")
@@ -99,8 +100,10 @@ func delegate(q *request) error {
 	case q.x.Member().Policy() != policy:
 		return notDeferred("the client's nodemap is being changed")
 	}
-	r.Layout, r.Trusted = layoutFor(q.x, q.layouts.wish.Append(nil)), policy.AcceptsChecks()
-	r.Logged, r.Trash = q.h.changes.Mask() != 0, q.h.trash.Enabled()
+	r.Layout = layoutFor(q.x, q.layouts.wish.Append(nil))
+	r.Trusted = policy.AcceptsChecks()
+	r.Logged = q.h.changes.Mask() != 0
+	r.Trash = q.h.trash.Enabled()
 	r.LargeFiles = !r.Logged && q.h.format() >= formatLargeFiles
 	return nil
 }
@@ -200,7 +203,8 @@ func (k *inodeHolder) allow(h *Handler, policy *nodemap.Policy, m *wirepb.Delega
 		case !h.refill(a):
 			return notDeferred(fmt.Sprintf("a quota limit of user %d, group %d or project %d is near", w.Uid, w.Gid, w.Project))
 		}
-		k.reservations[owner], k.policy = a, policy
+		k.reservations[owner] = a
+		k.policy = policy
 		k.grants++
 	}
 	return nil

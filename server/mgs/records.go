@@ -17,7 +17,8 @@ func RecordsOf(c *wirepb.Config) (map[string][]byte, error) {
 	var errs []error
 	put := func(key []byte, m interface{ MarshalVT() ([]byte, error) }) {
 		v, err := m.MarshalVT()
-		records[string(key)], errs = v, append(errs, err)
+		records[string(key)] = v
+		errs = append(errs, err)
 	}
 	for _, t := range c.Targets {
 		put(storeKey(targetKey{t.Kind, t.Index}), &wirepb.Target{

@@ -104,7 +104,8 @@ func (s *session) servedLast(stored, reported *wirepb.Target) bool {
 	if id.Proof == rpc.InProcess {
 		id.ID = auth.HomeID
 	}
-	mayOwn := id.Proof == rpc.Unproven || (id.May(rpc.RoleOSS) && (stored.Node == 0 || stored.Node == id.ID))
+	unclaimedOrOwn := stored.Node == 0 || stored.Node == id.ID
+	mayOwn := id.Proof == rpc.Unproven || (id.May(rpc.RoleOSS) && unclaimedOrOwn)
 	return mayOwn && bytes.Equal(stored.FailureDomain, reported.FailureDomain)
 }
 

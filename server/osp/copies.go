@@ -141,7 +141,8 @@ func (s *Set) takeCopy(a *Allocation, w *CopyWish) (err error) {
 			err = errNotReady
 		case !x.usable(), !x.ost.mirrors.Load(), x.ost.Account().Obtainable() < w.Bytes, x.Ready == 0 && x.ost.barren.Load():
 		case best == nil || x.compare(best) < 0:
-			best, v.best = x, append(v.best[:0], x.Candidate)
+			best = x
+			v.best = append(v.best[:0], x.Candidate)
 		case x.compare(best) == 0:
 			v.best = append(v.best, x.Candidate)
 		}

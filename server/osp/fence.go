@@ -60,7 +60,8 @@ func (o *OSP) currentFence() fence {
 }
 
 func (o *OSP) prepareConnect(r *wirepb.ConnectRequest) {
-	r.Epoch, r.Group = o.currentFence().epoch, o.set.o.Group
+	r.Epoch = o.currentFence().epoch
+	r.Group = o.set.o.Group
 	r.Proof = o.proof()
 	if !o.set.alone() {
 		r.Features |= uint64(wire.FeatureFence)

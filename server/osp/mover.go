@@ -81,7 +81,8 @@ func (o *OSP) Status() Status {
 	case !o.up.Load():
 		st.Since = time.Unix(0, o.left.Load())
 	case o.reachable():
-		st.Up, st.Since = true, time.Unix(0, o.came.Load())
+		st.Up = true
+		st.Since = time.Unix(0, o.came.Load())
 	default:
 		st.Since = time.Now()
 	}

@@ -34,7 +34,11 @@ func (s *Set) Place(ctx context.Context, l *layout.Layout, owner fid.FID, to *at
 	for i := range l.Components {
 		for c := range l.Components[i].Objects {
 			o := s.find(c.OST)
-			if o == nil || l.Components[i].IsParity(c.Index) || !o.Status().Up || !o.mirrors.Load() || (c.State != layout.InSync && !s.StoresPositions()) {
+			if o == nil || l.Components[i].IsParity(c.Index) {
+				continue
+			}
+			servesMirrors := o.Status().Up && o.mirrors.Load()
+			if !servesMirrors || (c.State != layout.InSync && !s.StoresPositions()) {
 				continue
 			}
 			request := &wirepb.HealRequest{

@@ -77,7 +77,8 @@ func (f fetch) addTerms(sum []byte, r *wirepb.HealReply) bool {
 	for i, t := range terms {
 		buffer := f.ost.sources.buffer()
 		defer f.ost.sources.buffers.Put(buffer)
-		recipe[i], sources[i] = byte(t.Factor), buffer[:t.Length]
+		recipe[i] = byte(t.Factor)
+		sources[i] = buffer[:t.Length]
 		reads.Go(func() error {
 			n, err := f.read(ctx, t.Source, sources[i])
 			if err == nil && n < len(sources[i]) {

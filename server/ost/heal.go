@@ -61,7 +61,8 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 	}
 	switch {
 	case m.Verb == wirepb.HealRequest_STATE:
-		r.ObjectBytes, r.Refusals = o.limits.objectBytes(), h.takeRefusals()
+		r.ObjectBytes = o.limits.objectBytes()
+		r.Refusals = h.takeRefusals()
 		r.Offer = o.offer.list()
 	case r.Recovering:
 		return status.Errorf(status.Again, "%s is in recovery", o.o.Name)

@@ -145,10 +145,12 @@ func (o *OST) useHold(a *access, p *peer, w wanted) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	h := p.holds[w.lock]
-	switch {
-	case h == nil || !h.live():
+	if h == nil || !h.live() {
 		return status.Errorf(status.BadHandle, "%s: the hold on object %v has ended", o.o.Name, w.id)
-	case h.id != w.id || w.ext.Start < h.ext.Start || w.ext.End > h.ext.End || (w.write && !h.write):
+	}
+	covers := h.id == w.id && w.ext.Start >= h.ext.Start && w.ext.End <= h.ext.End
+	allowsAccess := h.write || !w.write
+	if !covers || !allowsAccess {
 		return status.Errorf(status.Invalid, "%s: the hold on %v of object %v does not allow this for %v of object %v", o.o.Name, h.ext, h.id, w.ext, w.id)
 	}
 	h.lease.Reset(o.o.HoldTime)

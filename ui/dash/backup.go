@@ -97,5 +97,6 @@ func (s *Server) planBackup(c echo.Context, q *backupRequest, p *plan) error {
 // sameDisk reports whether dir, or its parent while it is missing, is on the file system of other.
 func sameDisk(dir, other string) bool {
 	var a, b unix.Stat_t
-	return (unix.Stat(dir, &a) == nil || unix.Stat(filepath.Dir(dir), &a) == nil) && unix.Stat(other, &b) == nil && a.Dev == b.Dev
+	found := unix.Stat(dir, &a) == nil || unix.Stat(filepath.Dir(dir), &a) == nil
+	return found && unix.Stat(other, &b) == nil && a.Dev == b.Dev
 }

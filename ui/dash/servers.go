@@ -79,7 +79,8 @@ func addMaintenance(all []processView, w *maintenance.Window) {
 			continue
 		}
 		sharesHost := func(other processView) bool {
-			return other.Node != p.Node && len(other.Targets) > 0 && (other.Host == p.Host || other.Name == p.Host)
+			sameHost := other.Host == p.Host || other.Name == p.Host
+			return other.Node != p.Node && len(other.Targets) > 0 && sameHost
 		}
 		p.Selector = p.Host
 		if slices.ContainsFunc(all, sharesHost) {

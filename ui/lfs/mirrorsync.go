@@ -147,7 +147,9 @@ func (v *verification) file(path string, f *mirroredFile) error {
 				v.fail(path, codedDifference(d))
 				continue
 			}
-			if v.only != nil && !slices.Contains(v.only, uint16(d.Mirror)) && (d.Damaged || !slices.Contains(v.only, uint16(d.Primary))) {
+			mirrorSelected := v.only == nil || slices.Contains(v.only, uint16(d.Mirror))
+			differsFromSelected := !d.Damaged && slices.Contains(v.only, uint16(d.Primary))
+			if !mirrorSelected && !differsFromSelected {
 				continue
 			}
 			what := fmt.Sprintf("differs from mirror %d", d.Primary)

@@ -51,7 +51,8 @@ func (x *dirIndex) add(parent uint64, n *inode) {
 		x.dirs[parent] = d
 	}
 	n.place = indexPlace{dir: d, prev: d.first.place.prev, next: d.first}
-	n.place.prev.place.next, d.first.place.prev = n, n
+	n.place.prev.place.next = n
+	d.first.place.prev = n
 	d.count++
 	d.changed()
 }
@@ -70,7 +71,8 @@ func (x *dirIndex) removeLocked(n *inode) {
 	if d == nil {
 		return
 	}
-	p.prev.place.next, p.next.place.prev = p.next, p.prev
+	p.prev.place.next = p.next
+	p.next.place.prev = p.prev
 	n.place = (indexPlace{})
 	if d.first == n {
 		d.first = p.next

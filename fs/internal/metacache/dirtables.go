@@ -192,7 +192,9 @@ func (p *DirTables) Read(dir fid.FID, cookie uint64, plus bool, buf []byte) (n i
 	p.hits.Add(1)
 	var d mdc.Dirent
 	for _, e := range entries {
-		d.Cookie, d.FID, d.Mode = e.Cookie, fid.FromIno(e.Ino), e.Mode
+		d.Cookie = e.Cookie
+		d.FID = fid.FromIno(e.Ino)
+		d.Mode = e.Mode
 		d.Name = append(d.Name[:0], e.Name...)
 		size := d.EncodeName(buf[n:])
 		if size == 0 {

@@ -28,8 +28,10 @@ func (c *Cache) Register(reg *stats.Registry, at string, describeLimit func(*sta
 	reg.Func(at+"names", "names remembered to answer lookups of absent ones", func() int64 { return int64(c.Names.Len()) })
 	reg.Table(at+"objects", "Inodes known under locks of the MDT.", func(s *stats.TableStats) {
 		describe(s, c.inodes.byIno)
-		s.Hits, s.Misses = c.hits.Load(), c.misses.Load()
-		s.Created, s.Evictions = c.inodes.created.Load(), c.inodes.dropped.Load()
+		s.Hits = c.hits.Load()
+		s.Misses = c.misses.Load()
+		s.Created = c.inodes.created.Load()
+		s.Evictions = c.inodes.dropped.Load()
 		var leased int64
 		for _, mdt := range c.mdts.All() {
 			leased += mdt.Locks.LeasedFiles()
@@ -45,9 +47,12 @@ func (c *Cache) Register(reg *stats.Registry, at string, describeLimit func(*sta
 	reg.Table(at+"pages", "Directories whose names are known in the order of a listing.", func(s *stats.TableStats) {
 		p := &c.Tables
 		describe(s, p.byIno)
-		s.Hits, s.Misses = p.hits.Load(), p.misses.Load()
-		s.Created, s.Evictions = p.created.Load(), p.evicted.Load()
-		s.Bytes, s.LimitBytes = p.size(), p.limit.Load()
+		s.Hits = p.hits.Load()
+		s.Misses = p.misses.Load()
+		s.Created = p.created.Load()
+		s.Evictions = p.evicted.Load()
+		s.Bytes = p.size()
+		s.LimitBytes = p.limit.Load()
 		s.Rule = fmt.Sprintf("1/%d of the mount's share of max_cached_objects_mb", TablesPart)
 	})
 }

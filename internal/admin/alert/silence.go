@@ -42,7 +42,10 @@ func (s Silence) Selects(f *admin.Finding) bool {
 		return " " + strings.NewReplacer("(", "", ")", "", ":", " ").Replace(text) + " "
 	}
 	isTarget := len(f.Targets) == 1 && f.Targets[0].Name == s.Subject
-	return s.Kind == f.Kind && (s.Subject == "" || isTarget || strings.Contains(words(f.Subject), words(s.Subject)))
+	if s.Kind != f.Kind {
+		return false
+	}
+	return s.Subject == "" || isTarget || strings.Contains(words(f.Subject), words(s.Subject))
 }
 
 func (s Silence) selectsSame(other Silence) bool {

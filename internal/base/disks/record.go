@@ -85,7 +85,8 @@ func (m Memory) Save(targets ...Record) error {
 			if r.Anchor, err = anchorAt(filepath.Dir(below)); err == nil && m.StateDir != "" {
 				err = write(m.hostFile(r.Dir), r)
 			}
-			all, errs = append(all, r), append(errs, err)
+			all = append(all, r)
+			errs = append(errs, err)
 		}
 	}
 	for _, dir := range m.AllDirs {

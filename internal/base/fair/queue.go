@@ -42,7 +42,8 @@ func (q *Queue) Len() int { return q.count }
 // Push adds a request. Wait must follow.
 func (q *Queue) Push(flow Flow, cost int64) Waiter {
 	if q.users == nil {
-		q.users, q.jobs = map[uint64]*node{}, map[Flow]*node{}
+		q.users = map[uint64]*node{}
+		q.jobs = map[Flow]*node{}
 	}
 	user := q.users[flow.User]
 	if user == nil {
@@ -148,12 +149,15 @@ func (q *Queue) add(parent *node, flow Flow) *node {
 	n.flow = flow
 	n.deficit = Quantum
 	if parent.first == nil {
-		parent.first, n.prev, n.next = n, n, n
+		parent.first = n
+		n.prev = n
+		n.next = n
 		return n
 	}
 	n.prev = parent.first.prev
 	n.next = parent.first
-	n.prev.next, n.next.prev = n, n
+	n.prev.next = n
+	n.next.prev = n
 	return n
 }
 
@@ -170,7 +174,8 @@ func (n *node) unlink() {
 	} else if n.parent.first == n {
 		n.parent.first = n.next
 	}
-	n.prev.next, n.next.prev = n.next, n.prev
+	n.prev.next = n.next
+	n.next.prev = n.prev
 	n.parent = nil
 	n.prev = nil
 	n.next = nil

@@ -41,7 +41,8 @@ type Timer struct {
 // Init sets the shortest period and the check, which runs with mu held at the end of each period. stalled says that the period has had no step.
 // The check reports whether another period follows.
 func (t *Timer) Init(mu *sync.Mutex, period time.Duration, check func(stalled bool) (again bool)) {
-	t.period, t.expire = period, func() {
+	t.period = period
+	t.expire = func() {
 		mu.Lock()
 		defer mu.Unlock()
 		t.armed = false

@@ -23,7 +23,8 @@ func Mount(dir, source string, options []string) (int, error) {
 	defer theirs.Close()
 	name := "fsname=" + strings.NewReplacer(`\`, `\\`, ",", `\,`).Replace(source)
 	cmd := exec.Command(program, "-o", strings.Join(append([]string{name}, options...), ","), "--", dir)
-	cmd.Env, cmd.ExtraFiles = []string{"_FUSE_COMMFD=3"}, []*os.File{theirs}
+	cmd.Env = []string{"_FUSE_COMMFD=3"}
+	cmd.ExtraFiles = []*os.File{theirs}
 	if err := run(cmd); err != nil {
 		return -1, err
 	}

@@ -88,7 +88,8 @@ func quotaAnswer(p *wirepb.QuotactlReply) *virtual.QuotaAnswer {
 
 // Settable reports whether Set takes a query.
 func Settable(q *virtual.QuotaQuery) bool {
-	return !q.Targets && (q.About == virtual.QuotaOfID || q.About == virtual.QuotaGrace || q.About == virtual.QuotaDefault)
+	aboutSetting := q.About == virtual.QuotaOfID || q.About == virtual.QuotaGrace || q.About == virtual.QuotaDefault
+	return !q.Targets && aboutSetting
 }
 
 // Set changes the limits or grace times that s names. With a nil s an id gives its own limits up for the default ones.

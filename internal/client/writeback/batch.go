@@ -49,7 +49,11 @@ type encoder struct {
 
 func (e *encoder) encode(batch []*change) *wirepb.BatchRequest {
 	q := &e.request
-	q.Callers, q.Layouts, q.Changes, e.origins, e.gone = q.Callers[:0], q.Layouts[:0], q.Changes[:0], e.origins[:0], vanished(batch)
+	q.Callers = q.Callers[:0]
+	q.Layouts = q.Layouts[:0]
+	q.Changes = q.Changes[:0]
+	e.origins = e.origins[:0]
+	e.gone = vanished(batch)
 	if len(e.changes) < len(batch) {
 		e.changes = make([]wirepb.Change, min(2*len(batch), wire.BatchChangesMax))
 	}
@@ -63,7 +67,11 @@ func (e *encoder) encode(batch []*change) *wirepb.BatchRequest {
 			m.VoidBytes = uint32(len(c.value))
 			continue
 		}
-		m.Ino, m.Replaced, m.Name, m.ToName, m.Value = e.number(c.n), e.number(c.replaced), append(m.Name, c.name...), []byte(c.toName), c.value
+		m.Ino = e.number(c.n)
+		m.Replaced = e.number(c.replaced)
+		m.Name = append(m.Name, c.name...)
+		m.ToName = []byte(c.toName)
+		m.Value = c.value
 		if !c.written.IsZero() {
 			m.WrittenNs = c.written.UnixNano()
 		}
@@ -103,7 +111,8 @@ func (e *encoder) caller(c *change) uint32 {
 	}
 	wire.PutCaller(m, &attr.Cred{UID: c.by.uid, GID: c.by.gid, Umask: c.by.umask, Caps: c.by.caps, Claims: c.by.claims})
 	m.Job = c.job
-	q.Callers, e.origins = append(q.Callers, m), append(e.origins, c.by)
+	q.Callers = append(q.Callers, m)
+	e.origins = append(e.origins, c.by)
 	return uint32(len(q.Callers) - 1)
 }
 

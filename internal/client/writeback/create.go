@@ -87,11 +87,14 @@ func (c *Cache) create(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 		n := &inode{template: dir.template, data: []byte(what.Symlink), lookedUp: c.o.UntilClose}
 		ch := change{kind: wire.ChangeCreate, by: originOf(who), job: who.Job, n: n, dir: dir, name: name, mode: what.Mode, value: n.data}
 		if a.IsFile() {
-			n.layout, ch.layout = t.Layout, t.Layout
+			n.layout = t.Layout
+			ch.layout = t.Layout
 		}
 		if what.Open {
 			file = c.openLocked(n, a.FID, who, what.Flags)
-			ch.flags, ch.unfinished, file.created = what.Flags|syscall.O_CREAT, file.writes(), c.log.last+1
+			ch.flags = what.Flags | syscall.O_CREAT
+			ch.unfinished = file.writes()
+			file.created = c.log.last + 1
 		}
 		now := c.logLocked(t, &ch)
 		a.Atime = now

@@ -112,7 +112,9 @@ func (f *deferredOpen) write(ctx context.Context, data []byte, offset uint64, th
 		ch.weight = ch.weight + grown
 		c.log.weight = c.log.weight + grown
 		c.log.unsent = c.log.unsent + len(data)
-		n.attr.Size, n.attr.Blocks, n.attr.Mtime = end, blocks, attr.TimeOf(ch.written)
+		n.attr.Size = end
+		n.attr.Blocks = blocks
+		n.attr.Mtime = attr.TimeOf(ch.written)
 		n.touch(n.attr.Mtime)
 		return nil
 	})

@@ -207,7 +207,8 @@ func (f *deferredOpen) flushLargeLocked(thread uint32) error {
 	}
 	// Closes that overlap must not keep the log waiting for ever.
 	due := c.log.demanded >= f.created || time.Since(ch.time) >= openDelay
-	if f.writeBacks >= writeBacksMax || (due && f.writeBacks > 0) || c.neighbours.closeMustWait(time.Now()) {
+	delaysLog := due && f.writeBacks > 0
+	if f.writeBacks >= writeBacksMax || delaysLog || c.neighbours.closeMustWait(time.Now()) {
 		return errNotDeferred
 	}
 	f.writtenSinceClose = false

@@ -100,7 +100,8 @@ func (l *log) add(c *change) {
 	}
 	l.last++
 	*l.at(l.last) = *c
-	l.weight, l.unsent = l.weight+c.weight, l.unsent+c.size()
+	l.weight += c.weight
+	l.unsent += c.size()
 	for _, n := range [...]*inode{c.n, c.dir, c.toDir, c.replaced} {
 		if n != nil {
 			n.changed = l.last

@@ -39,13 +39,16 @@ type losses struct {
 // note records a loss for the inode's next call, and for the fsync of each directory above it, up to the first that is not held.
 func (l *losses) note(t *tree, n *inode, err error) {
 	if l.files == nil || len(l.files)+len(l.dirs) > lossesMax {
-		l.files, l.names, l.dirs = map[uint64]*lostFile{}, map[entry]*lostFile{}, map[uint64]error{}
+		l.files = map[uint64]*lostFile{}
+		l.names = map[entry]*lostFile{}
+		l.dirs = map[uint64]error{}
 	}
 	if n.attr.IsDir() {
 		l.dirs[n.ino()] = err
 	} else if n.attr.Nlink > 0 {
 		f := &lostFile{err: err, at: n.at, ino: n.ino()}
-		l.files[f.ino], l.names[f.at] = f, f
+		l.files[f.ino] = f
+		l.names[f.at] = f
 	}
 	for ; n != nil; n = t.inodes[n.at.dir] {
 		l.dirs[n.at.dir] = err

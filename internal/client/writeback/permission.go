@@ -22,7 +22,8 @@ func (t *terms) least(who *mdc.Caller, a *attr.Attr) (c attr.Cred, ok bool) {
 
 // owns reports whether the MDT takes a caller for an inode's owner. Unless it trusts the mount, it gives root's ids to somebody else.
 func (t *terms) owns(who *mdc.Caller, a *attr.Attr) bool {
-	return who.UID == a.UID && (t.Trusted || (who.UID != 0 && who.GID != 0 && a.GID != 0))
+	noRootID := who.UID != 0 && who.GID != 0 && a.GID != 0
+	return who.UID == a.UID && (t.Trusted || noRootID)
 }
 
 // mayCreate reports whether the MDT is certain to permit a new entry in a directory.

@@ -26,7 +26,9 @@ func (c *Cache) startReleaseLocked(inodes ...*inode) {
 	var newest uint64
 	for _, n := range inodes {
 		if n != nil && n.state == held && c.life.Err() == nil {
-			n.state, leaving, newest = flushing, append(leaving, n), max(newest, n.changed)
+			n.state = flushing
+			leaving = append(leaving, n)
+			newest = max(newest, n.changed)
 		}
 	}
 	if len(leaving) == 0 {
@@ -157,7 +159,9 @@ func (c *Cache) release(ctx context.Context, beforeChange bool, f fid.FID, names
 	if err := c.callWaitsLocked(ctx, func() bool { return c.log.acked >= last && gone() }); err != nil {
 		return err
 	}
-	if beforeChange && (l.untold || l.count != lost || slices.ContainsFunc(names, func(at entry) bool { return l.names[at] != nil })) {
+	hasNewLoss := l.untold || l.count != lost
+	isLost := func(at entry) bool { return l.names[at] != nil }
+	if beforeChange && (hasNewLoss || slices.ContainsFunc(names, isLost)) {
 		l.untold = false
 		return l.last
 	}
@@ -182,7 +186,11 @@ func (c *Cache) noteNeighbourLocked(began time.Time, behindData bool) {
 // releaseIfUnsure begins the release of the directories of an ordinary request whose error leaves open whether it is carried out.
 // It returns that error.
 func (c *Cache) releaseIfUnsure(ctx context.Context, err error, dirs ...fid.FID) error {
-	if c != nil && err != nil && (ctx.Err() != nil || status.Of(err) == status.TimedOut || status.Of(err) == status.IO) {
+	if c == nil || err == nil {
+		return err
+	}
+	outcomeUnknown := ctx.Err() != nil || status.Of(err) == status.TimedOut || status.Of(err) == status.IO
+	if outcomeUnknown {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for _, dir := range dirs {

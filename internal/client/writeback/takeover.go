@@ -54,10 +54,13 @@ func (c *Cache) InheritLosses(state takeover.Losses) {
 	l := &c.losses
 	l.last = state.Untold.Err()
 	l.untold = l.last != nil
-	l.files, l.names, l.dirs = map[uint64]*lostFile{}, map[entry]*lostFile{}, map[uint64]error{}
+	l.files = map[uint64]*lostFile{}
+	l.names = map[entry]*lostFile{}
+	l.dirs = map[uint64]error{}
 	for _, lost := range state.Files {
 		f := &lostFile{err: lost.Failure.Err(), at: entry{lost.Dir, lost.Name}, ino: lost.Ino}
-		l.files[f.ino], l.names[f.at] = f, f
+		l.files[f.ino] = f
+		l.names[f.at] = f
 	}
 	for ino, failure := range state.Dirs {
 		l.dirs[ino] = failure.Err()

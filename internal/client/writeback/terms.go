@@ -106,7 +106,8 @@ func (c *Cache) askLocked(ctx context.Context, q *rpc.Request) (granted bool, er
 		r.spare = 0
 	case c.o.UntilClose: // Nobody has asked for it, and refusals are normal.
 	case r.reason != err.Error() && time.Since(r.warned) > warnEvery:
-		r.reason, r.warned = err.Error(), time.Now()
+		r.reason = err.Error()
+		r.warned = time.Now()
 		c.o.Log.Warn("write-back is refused, so these changes are sent one by one", "reason", err)
 	}
 	return false, nil
@@ -147,7 +148,9 @@ func (c *Cache) askSequenceLocked(ctx context.Context) error {
 		}
 		r.spare = fid.Seq(fresh.First)
 		if seq != 0 {
-			r.tickets[seq], r.inUse, r.next = delegated.Ticket, seq, max(r.next, fid.FID{Seq: seq, OID: 1}.Ino())
+			r.tickets[seq] = delegated.Ticket
+			r.inUse = seq
+			r.next = max(r.next, fid.FID{Seq: seq, OID: 1}.Ino())
 		}
 	}
 	granted, err := c.askLocked(ctx, q)

@@ -90,7 +90,8 @@ func (t *tree) absent(dir *inode, name string) bool {
 
 // addTop begins to hold a directory that the MDT has.
 func (t *tree) addTop(n *inode) {
-	t.inodes[n.ino()], t.names[n.at] = n, n
+	t.inodes[n.ino()] = n
+	t.names[n.at] = n
 	if dir := t.inodes[n.at.dir]; dir != nil {
 		t.countOther(dir, n.at.name, -1)
 	}

@@ -166,9 +166,11 @@ func (n *inode) setUserXattr(who *mdc.Caller, t *terms, kind wire.ChangeKind, x 
 	for _, had := range n.xattrs {
 		size += len(had.name) + len(had.value)
 	}
+	needsExisting := kind == wire.ChangeRemovexattr || x.Flags&^attr.XattrFlagCreate != 0
+	needsAbsent := x.Flags&^attr.XattrFlagReplace != 0
 	switch {
 	case !isUserXattr(x.Name), !t.maySetUserXattr(who, n), size > xattrBytesMax, len(n.xattrs) == xattrsMax,
-		i < 0 && (kind == wire.ChangeRemovexattr || x.Flags&^attr.XattrFlagCreate != 0), i >= 0 && x.Flags&^attr.XattrFlagReplace != 0:
+		i < 0 && needsExisting, i >= 0 && needsAbsent:
 		return false
 	case i >= 0:
 		n.xattrs = slices.Delete(n.xattrs, i, i+1)

@@ -160,7 +160,11 @@ func (l *Loss) key() []byte {
 
 // Affects reports whether the snapshot of an epoch may lack records in [from, to) of a table.
 func (l *Loss) Affects(table string, from, to []byte, epoch fid.Epoch) bool {
-	return l.Table == table && epoch <= l.Epoch && bytes.Compare(l.From, to) < 0 && (l.To == nil || bytes.Compare(from, l.To) < 0)
+	if l.Table != table || epoch > l.Epoch {
+		return false
+	}
+	endsAfterFrom := l.To == nil || bytes.Compare(from, l.To) < 0
+	return bytes.Compare(l.From, to) < 0 && endsAfterFrom
 }
 
 // Losses reads the losses.

@@ -165,7 +165,8 @@ func (v View) ChangedKeys(e *env.Env, keys store.Range, later fid.Epoch, most in
 	}
 	err = v.Images.Book.KV.Scan(e, c.Images, keys.From, keys.To, func(at, _ []byte) bool {
 		key, epoch := SplitEpoch(at)
-		if epoch >= v.Epoch && epoch < later && (len(changed) == 0 || !bytes.Equal(changed[len(changed)-1], key)) {
+		inRange := epoch >= v.Epoch && epoch < later
+		if inRange && (len(changed) == 0 || !bytes.Equal(changed[len(changed)-1], key)) {
 			changed = append(changed, bytes.Clone(key))
 		}
 		return len(changed) < most

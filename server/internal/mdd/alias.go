@@ -140,7 +140,8 @@ func (a aliases) locate(s *history.Snapshot, n *record.Inode) error {
 	if written {
 		var home record.Inode
 		err := holderOf{t: a.t, from: a.t.NS.KV}.read(n.DataID(), &home)
-		if errors.Is(err, store.ErrNotFound) || IsDamaged(err) || (err == nil && home.DecodeLayout(&now) != nil) {
+		badLayout := err == nil && home.DecodeLayout(&now) != nil
+		if errors.Is(err, store.ErrNotFound) || IsDamaged(err) || badLayout {
 			return history.ErrLost
 		}
 		if err != nil {

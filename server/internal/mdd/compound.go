@@ -20,7 +20,9 @@ func (t *Txn) BeginCompound(by Origin) {
 		t.compound.values = map[stepKey][]byte{}
 	}
 	clear(t.compound.values)
-	t.compound.KV, t.compound.t, t.compound.indexed = t.NS.KV, t, 0
+	t.compound.KV = t.NS.KV
+	t.compound.t = t
+	t.compound.indexed = 0
 }
 
 // reader is the store as the transaction sees it, for the keys of inode f.

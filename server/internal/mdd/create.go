@@ -28,7 +28,8 @@ func BlankInode(f fid.FID, mode uint32, now attr.Time) (n record.Inode) {
 	n.SizeValid = true
 	setAllTimes(&n.Attr, now)
 	if n.IsDir() {
-		n.Nlink, n.Size = 2, record.DirSize(0)
+		n.Nlink = 2
+		n.Size = record.DirSize(0)
 	}
 	return n
 }

@@ -119,7 +119,10 @@ type draftPiece struct {
 // extent outside the component is Invalid.
 func (t *Txn) WriteData(n *record.Inode, extents []Extent, mtime int64) error {
 	d := &t.draft
-	d.Data, d.t, d.file, d.changed = n.Data(), t, n.FID, d.changed[:0]
+	d.Data = n.Data()
+	d.t = t
+	d.file = n.FID
+	d.changed = d.changed[:0]
 	end := uint64(n.OnMDT())
 	for _, x := range extents {
 		if err := d.apply(x, end); err != nil {
@@ -138,7 +141,8 @@ func (t *Txn) WriteData(n *record.Inode, extents []Extent, mtime int64) error {
 		}
 		d.Pieces.Set(p.number, p.number+1, len(p.bytes) > 0)
 	}
-	d.Version, d.Mtime = t.NextVersion(d.Version), max(d.Mtime, mtime)
+	d.Version = t.NextVersion(d.Version)
+	d.Mtime = max(d.Mtime, mtime)
 	n.SetData(t.Env, &d.Data)
 	if rewrites(extents, end) {
 		t.Rewritten = append(t.Rewritten, n.FID)

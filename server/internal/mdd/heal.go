@@ -35,7 +35,11 @@ func (t *Txn) SetLayout(n *record.Inode, encoded []byte) {
 	}
 	if layout.IsMirrored(encoded) {
 		l := &t.healed
-		c.Queued = layout.IsUnsettled(encoded) || (l.Decode(encoded) == nil && (record.NeedsHealing(l) || (had == record.HealCompare && l.HasCopies())))
+		c.Queued = layout.IsUnsettled(encoded)
+		if !c.Queued && l.Decode(encoded) == nil {
+			awaitsComparison := had == record.HealCompare && l.HasCopies()
+			c.Queued = record.NeedsHealing(l) || awaitsComparison
+		}
 	}
 	switch {
 	case c.Queued && had == 0:
@@ -44,7 +48,8 @@ func (t *Txn) SetLayout(n *record.Inode, encoded []byte) {
 		t.SetHealEntry(n.FID, 0)
 	}
 	t.Indexed.note(n.FID, n.Layout, encoded)
-	n.Layout, t.layouts = encoded, append(t.layouts, c)
+	n.Layout = encoded
+	t.layouts = append(t.layouts, c)
 	n.ObjectsChanged = true
 }
 

@@ -176,12 +176,15 @@ func (t *Txn) SwapLayouts(a, b *record.Inode) error {
 	lb.Change()
 	la.Gen = max(la.Gen, lb.Gen)
 	lb.Gen = la.Gen
-	la.Unsettled, lb.Unsettled = la.HasCopies(), lb.HasCopies() // Either file may have writers.
+	// Either file may have writers.
+	la.Unsettled = la.HasCopies()
+	lb.Unsettled = lb.HasCopies()
 	t.SetLayout(a, t.EncodeLayout(lb))
 	t.SetLayout(b, t.EncodeLayout(la))
 	t.ChownObjects(a, lb)
 	t.ChownObjects(b, la)
-	a.Size, b.Size, a.Blocks, b.Blocks = b.Size, a.Size, b.Blocks, a.Blocks
+	a.Size, b.Size = b.Size, a.Size
+	a.Blocks, b.Blocks = b.Blocks, a.Blocks
 	known, written := a.SizeValid && b.SizeValid, (a.State|b.State)&record.StateWritten
 	for _, n := range [...]*record.Inode{a, b} {
 		n.SizeValid = known

@@ -173,7 +173,9 @@ func (t *Txn) Bind(ns *Namespace, e *env.Env) {
 func (t *Txn) Begin(by Origin) {
 	t.Abort()
 	t.compound.KV = nil
-	t.Origin, t.Tx, t.trashed = by, t.NS.KV.Begin(t.Env), t.trashed[:0]
+	t.Origin = by
+	t.Tx = t.NS.KV.Begin(t.Env)
+	t.trashed = t.trashed[:0]
 	t.Died = t.Died[:0]
 	t.Removed = t.Removed[:0]
 	t.Rewritten = t.Rewritten[:0]

@@ -77,7 +77,8 @@ func (t *Txn) Paths(c *attr.Cred, links record.Links, top fid.FID, skip uint32) 
 		if err != nil {
 			return paths, err
 		}
-		total, paths = total+len(p), append(paths, p)
+		total += len(p)
+		paths = append(paths, p)
 	}
 	return paths, nil
 }

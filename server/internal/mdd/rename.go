@@ -234,7 +234,8 @@ func (t *Txn) exchange(r *Rename) error {
 	from, to, source, target := &r.FromDir, r.ToDir(), &r.Moved, &r.Other
 	here, there := record.Link{Dir: r.From, Name: r.FromName}, record.Link{Dir: r.To, Name: r.ToName}
 	r.Source.Kind, r.Target.Kind = r.Target.Kind, r.Source.Kind
-	r.Source.Child, r.Target.Child = target.FID, source.FID
+	r.Source.Child = target.FID
+	r.Target.Child = source.FID
 	t.PutEntry(r.From, &r.Source)
 	t.PutEntry(r.To, &r.Target)
 	if err := t.relink(source, here, there); err != nil {
@@ -262,7 +263,8 @@ func (t *Txn) putWhiteout(r *Rename, dir *record.Inode) error {
 	n.Flags = 0
 	t.PutNew(n)
 	t.UseFID(n.FID)
-	r.Source.Kind, r.Source.Child = n.Kind(), n.FID
+	r.Source.Kind = n.Kind()
+	r.Source.Child = n.FID
 	t.PutEntry(dir.FID, &r.Source)
 	return nil
 }

@@ -46,7 +46,9 @@ func (s Survey) Run(ctx context.Context, ns *Namespace, seq fid.Seq, now attr.Ti
 	dirs.Begin(by)
 	for i := range s.Threads {
 		w := &threads[i]
-		w.txn, w.by, w.dir = ns.NewTxn(), by, BlankInode(fid.FID{Seq: seq, OID: 1 + i*(s.Files+1)}, attr.TypeDir|0o777, now)
+		w.txn = ns.NewTxn()
+		w.by = by
+		w.dir = BlankInode(fid.FID{Seq: seq, OID: 1 + i*(s.Files+1)}, attr.TypeDir|0o777, now)
 		dirs.PutNew(&w.dir)
 		dirs.Charges.AddUnchecked(&w.dir)
 	}

@@ -37,7 +37,9 @@ func (t *Txn) dropName(dir, n *record.Inode, name []byte, open bool) error {
 	}
 	t.Touch(n)
 	t.measure(&e, n)
-	n.Nlink, n.Links, n.Trash = 0, nil, t.PutTrashed(&e)
+	n.Nlink = 0
+	n.Links = nil
+	n.Trash = t.PutTrashed(&e)
 	t.Put(n)
 	return nil
 }

@@ -98,7 +98,9 @@ func (l *lastRun) mayHaveDestroyed() bool { return l.noChecksums || l.rolledBack
 // effectiveMark returns the mark to go by for an object whose file has fileSize bytes, given the stored one. behind says
 // that the file may have changed in any way. For an object without a record it also decides what the tables vouch for.
 func (l *lastRun) effectiveMark(ob *Object, stored mark, fileSize uint64) (m mark, behind bool) {
-	markUnknown := (l.marksLost && stored == mark{}) || (l.scanAll && !ob.recorded) || ob.unreadable
+	markLost := l.marksLost && stored == mark{}
+	foundByScan := l.scanAll && !ob.recorded
+	markUnknown := markLost || foundByScan || ob.unreadable
 	switch {
 	case l.noChecksums && !l.clean:
 		behind = true

@@ -196,16 +196,21 @@ func (l *Log) enterLocked(e *pb.Entry, p place) {
 	if e.GetType() != pb.EntryNormal {
 		l.lastChange = index
 	}
-	l.recent, l.recentBytes = append(l.recent, e), l.recentBytes+len(e.Data)
+	l.recent = append(l.recent, e)
+	l.recentBytes += len(e.Data)
 	for len(l.recent) > recentMaxEntries || l.recentBytes > recentMaxBytes {
 		l.recentBytes -= len(l.recent[0].Data)
-		l.recent[0], l.recent = nil, l.recent[1:]
+		l.recent[0] = nil
+		l.recent = l.recent[1:]
 	}
 }
 
 // resetLocked empties the log, with base as its base.
 func (l *Log) resetLocked(base *pb.Entry) {
-	l.base, l.places, l.recent, l.recentBytes = base.GetIndex(), []place{{term: base.GetTerm()}}, nil, 0
+	l.base = base.GetIndex()
+	l.places = []place{{term: base.GetTerm()}}
+	l.recent = nil
+	l.recentBytes = 0
 }
 
 // Close closes the files. It writes nothing.

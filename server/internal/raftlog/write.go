@@ -176,7 +176,10 @@ func (l *Log) begin(checkpoint *pb.Snapshot, kind byte, previous *pb.Entry) erro
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.hard, l.saved, l.checkpoint, l.segments = hard, hard, checkpoint, append(l.segments, s)
+	l.hard = hard
+	l.saved = hard
+	l.checkpoint = checkpoint
+	l.segments = append(l.segments, s)
 	l.position = s.position()
 	if kind == recordReset {
 		l.resetLocked(previous)
@@ -209,7 +212,8 @@ func (l *Log) DropSegment(index uint64) (bool, error) {
 	}
 	l.mu.Lock()
 	if base := l.segments[1].previous; base > l.base {
-		l.base, l.places = base, l.places[base-l.base:]
+		l.places = l.places[base-l.base:]
+		l.base = base
 	}
 	l.mu.Unlock()
 	return true, l.removeOldest()

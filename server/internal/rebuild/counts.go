@@ -135,7 +135,9 @@ func (v *view) isUp(o layout.Copy) bool { return v.osts[o.OST].up }
 func (v *view) unplaced(s stripe, ifRoom bool) bool {
 	return slices.ContainsFunc(s.mirrors, func(m layout.Mirror) bool {
 		for _, c := range s.copies {
-			if o := v.osts[c.OST]; c.Mirror == m.ID && o.up && (inSync(c) || !o.full || ifRoom) {
+			o := v.osts[c.OST]
+			fits := inSync(c) || !o.full || ifRoom
+			if c.Mirror == m.ID && o.up && fits {
 				return false
 			}
 		}

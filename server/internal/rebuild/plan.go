@@ -191,7 +191,8 @@ func (x situation) leaving(c layout.Copy) bool {
 // stays reports whether there is no reason to replace a copy by one elsewhere.
 func (x situation) stays(s stripe, c layout.Copy) bool {
 	o := x.osts[c.OST]
-	return !o.overdue && !x.leaving(c) && !x.crowded(s, c) && (inSync(c) || !o.up || o.open)
+	cannotSync := !inSync(c) && o.up && !o.open
+	return !o.overdue && !x.leaving(c) && !x.crowded(s, c) && !cannotSync
 }
 
 // surplus returns the copies of a mirror that are out of sync and will not be brought into it.

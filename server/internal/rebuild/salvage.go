@@ -38,7 +38,9 @@ func (mh *mirrorHandler) readMirror(
 ) (*wirepb.MirrorReply, error) {
 	var at salvageCursor
 	_, err := binary.Decode(request.Cursor, binary.BigEndian, &at)
-	if (err != nil && len(request.Cursor) > 0) || at.Offset > at.Size || at.Size > attr.SizeMax || len(request.Mirrors) != 1 {
+	malformed := err != nil && len(request.Cursor) > 0
+	outOfRange := at.Offset > at.Size || at.Size > attr.SizeMax
+	if malformed || outOfRange || len(request.Mirrors) != 1 {
 		return nil, status.Errorf(status.Invalid, "%s: READ needs one mirror, and the cursor of its last reply", mh.name)
 	}
 	s := &salvage{files: mh.files, copier: mh.copier, mirror: uint16(request.Mirrors[0])}

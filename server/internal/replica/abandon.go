@@ -34,7 +34,8 @@ func (g *Group) Abandon() *Group {
 	next := newGroup(g.o)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	next.id, next.offline = g.id, cmp.Or(g.offline, errStopped)
+	next.id = g.id
+	next.offline = cmp.Or(g.offline, errStopped)
 	own := next.handlers
 	next.handlers = maps.Clone(g.handlers)
 	maps.Copy(next.handlers, own)

@@ -190,7 +190,8 @@ func (n *node) restore(snapshot *pb.Snapshot) error {
 	}
 	if err == nil {
 		n.step(func() {
-			n.state, n.disk.marks = s, []mark{markOf(s)}
+			n.state = s
+			n.disk.marks = []mark{markOf(s)}
 			n.meetMembersLocked()
 		})
 	}

@@ -157,10 +157,15 @@ func (g *Group) checkForce() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	usable := func(m member) bool {
-		return n.hearsLocked(m) && ((m.ID != n.id && !n.reportLocked(m.ID).Unusable) || n.reportLocked(m.ID).Rebuild == "")
+		if !n.hearsLocked(m) {
+			return false
+		}
+		usablePeer := m.ID != n.id && !n.reportLocked(m.ID).Unusable
+		return usablePeer || n.reportLocked(m.ID).Rebuild == ""
 	}
 	anotherServes := n.hearsLocked(member{ID: n.lead}) && n.reportLocked(n.lead).Serving && n.lead != n.id
-	if anotherServes || (n.state.majority(n.hearsLocked) && (n.state.find(usable).ID != 0 || !n.own.Unusable)) {
+	anyUsable := func() bool { return n.state.find(usable).ID != 0 || !n.own.Unusable }
+	if anotherServes || (n.state.majority(n.hearsLocked) && anyUsable()) {
 		return status.Errorf(status.Busy, "the group has a majority, and needs no force: take lost replicas out with lctl replica_remove")
 	}
 	return nil

@@ -138,7 +138,8 @@ type Group struct {
 
 // Open reads who the replica in a data directory is, if it has one. It starts nothing. Close the Group.
 func Open(o Options) (*Group, error) {
-	o.tick, o.segmentBytes = cmp.Or(o.tick, defaultTick), cmp.Or(o.segmentBytes, defaultSegmentBytes)
+	o.tick = cmp.Or(o.tick, defaultTick)
+	o.segmentBytes = cmp.Or(o.segmentBytes, defaultSegmentBytes)
 	o.format = cmp.Or(o.format, Format)
 	o.absoluteDir = disks.Absolute(o.Device.Dir)
 	if o.Hostname == "" {
@@ -159,9 +160,11 @@ func Open(o Options) (*Group, error) {
 		o.deliver = func(m *pb.Message, receive func(*pb.Message)) { receive(m) }
 	}
 	g := newGroup(o)
-	switch err := g.load(); {
+	err := g.load()
+	mayRunOffline := o.OtherRoles && g.id.ID != 0 && len(o.Addresses) > 0
+	switch {
 	case err == nil:
-	case o.OtherRoles && g.id.ID != 0 && len(o.Addresses) > 0 && (isDiskError(err) || errors.Is(err, errSuperseded)):
+	case mayRunOffline && (isDiskError(err) || errors.Is(err, errSuperseded)):
 		g.offline = err
 	default:
 		return nil, err
@@ -174,7 +177,8 @@ func newGroup(o Options) *Group {
 	g.o.Device.Stats = o.Device.Stats.Scope()
 	g.tables.o = &g.o
 	g.handlers = map[string]Handler{verbJoin: Handle(g.serveJoin), verbTransfer: Handle(g.serveTransfer), verbRemove: Handle(g.serveRemove)}
-	g.clock.began, g.process = time.Now(), rand.Uint64()
+	g.clock.began = time.Now()
+	g.process = rand.Uint64()
 	g.life, g.endLife = context.WithCancel(context.Background())
 	return g
 }
@@ -341,7 +345,8 @@ func (g *Group) AwaitApplied(ctx context.Context, transno store.Transno) (*boltd
 		case dev.Committed() >= transno:
 			return dev, nil
 		case dev.Committed() > seen:
-			seen, end = dev.Committed(), g.o.Uptime()+silentTicks*g.o.tick
+			seen = dev.Committed()
+			end = g.o.Uptime() + silentTicks*g.o.tick
 		}
 		if !sleep(ctx, g.o.tick/10) {
 			return nil, ctx.Err()

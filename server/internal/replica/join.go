@@ -80,7 +80,8 @@ func (g *Group) formerMDT() (string, error) {
 
 // requestJoin sends an application to each address, until one has a verdict, and begins the log of the new member.
 func (g *Group) requestJoin(ctx context.Context, a application, addresses []string) (err error) {
-	a.Addresses, err = g.o.Addresses, errors.New("no other replica is known: give one with --mgs")
+	a.Addresses = g.o.Addresses
+	err = errors.New("no other replica is known: give one with --mgs")
 	a.Format = g.o.format
 	for _, a.Via = range addresses {
 		if slices.Contains(g.o.Addresses, a.Via) {

@@ -107,7 +107,8 @@ func (g *Group) run(prepare func() error) {
 	}
 	g.release()
 	g.closeErr = nil // err says more.
-	staysUp := g.Replicated() && (g.o.OtherRoles || isDiskError(err) || err == errDuplicate || errors.Is(err, errDiverged))
+	localFault := isDiskError(err) || err == errDuplicate || errors.Is(err, errDiverged)
+	staysUp := g.Replicated() && (g.o.OtherRoles || localFault)
 	if (removed || !staysUp) && !g.tables.abandoned.Load() {
 		g.o.Service.Failed(fmt.Errorf("%s: %w", g.o.Device.Dir, err))
 	}

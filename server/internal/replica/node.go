@@ -94,7 +94,8 @@ func newNode(host nodeHost, id identity, log *raftlog.Log, vetted bool) (*node, 
 	}
 	n.ctx, n.end = context.WithCancelCause(context.Background())
 	_, n.last = log.Bounds()
-	n.disk.marks, n.vacancy = []mark{markOf(n.state)}, vacancy{term: n.term, certain: true}
+	n.disk.marks = []mark{markOf(n.state)}
+	n.vacancy = vacancy{term: n.term, certain: true}
 	n.own = n.tables.health()
 	n.step(n.meetMembersLocked)
 	n.wait.Go(n.writeLoop)

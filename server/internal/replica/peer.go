@@ -216,7 +216,8 @@ func (n *node) pump(c *conn, s *stream) {
 				err = c.write(frame)
 			}
 		case <-alive.C:
-			frame, err = nil, c.send(frameAlive, nil)
+			frame = nil
+			err = c.send(frameAlive, nil)
 		case <-dead:
 			err = os.ErrClosed
 		}
@@ -231,17 +232,18 @@ func (n *node) pump(c *conn, s *stream) {
 // checkSender says why a request is not for this member, or why its sender is no member.
 func (n *node) checkSender(q *request) error {
 	v := n.view()
+	formerMember := q.From < v.NextID && v.member(q.From).ID == 0
 	switch {
 	case q.Group != n.group:
 		return status.Errorf(status.WrongTarget, "a replica of another file system answers there")
 	case q.Forced < v.Forced:
 		return ErrRemoved
-	case q.Forced == v.Forced && q.From < v.NextID && v.member(q.From).ID == 0 && n.log.HardState().GetCommit() >= v.Changed:
+	case q.Forced == v.Forced && formerMember && n.log.HardState().GetCommit() >= v.Changed:
 		if v.find(func(m member) bool { return sameAddresses(m.Addresses, q.Addresses) }).ID != 0 {
 			return errOutdated // Its host is a member under a later number.
 		}
 		return ErrRemoved
-	case q.Forced > v.Forced || q.To != n.id || q.From == n.id || (q.From < v.NextID && v.member(q.From).ID == 0):
+	case q.Forced > v.Forced || q.To != n.id || q.From == n.id || formerMember:
 		return status.Errorf(status.WrongTarget, "another replica answers there")
 	}
 	if err := v.checkFormat(q.Format); err != nil {
@@ -330,7 +332,8 @@ func (n *node) readStream(c *conn, p *peer, incarnation uint64) error {
 				return err
 			}
 			n.step(func() {
-				p.report, p.heard = r, n.o.Uptime()
+				p.report = r
+				p.heard = n.o.Uptime()
 				p.from = c
 				p.hungUp = false
 				if p.control.up.Load() {

@@ -51,7 +51,8 @@ func (g *Group) serveSlice(ctx context.Context, c *conn, q sliceRequest) (r slic
 	} else if err != nil {
 		return r, err
 	}
-	r.Tables, r.AllBytes = g.o.tableNames(), dev.VerifyBytes()
+	r.Tables = g.o.tableNames()
+	r.AllBytes = dev.VerifyBytes()
 	if r.Same = q.Unless != nil && string(digest(r.Records)) == string(q.Unless); r.Same {
 		return r, nil
 	}
@@ -86,7 +87,10 @@ func (n *node) source() (best member) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, m := range n.state.Members {
-		if r := n.reportLocked(m.ID); n.soundLocked(m) && r.Applied+promoteLag >= r.Committed && (best.ID == 0 || best.ID == n.lead) {
+		r := n.reportLocked(m.ID)
+		caughtUp := n.soundLocked(m) && r.Applied+promoteLag >= r.Committed
+		noFollowerYet := best.ID == 0 || best.ID == n.lead
+		if caughtUp && noFollowerYet {
 			best = m
 		}
 	}

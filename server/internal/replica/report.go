@@ -64,14 +64,18 @@ func (n *node) reportLocked(id memberID) report {
 	r.Format = n.o.format
 	r.Dir = n.o.absoluteDir
 	r.Hostname = n.o.Hostname
-	r.Instance, r.KeyStage = n.o.instance, n.o.keyStage.Load()
-	r.Position, r.ClockNs = n.log.Position(), n.clockLocked(id)
+	r.Instance = n.o.instance
+	r.KeyStage = n.o.keyStage.Load()
+	r.Position = n.log.Position()
+	r.ClockNs = n.clockLocked(id)
 	r.Disk, r.Flush = n.diskLocked()
 	r.ExclusiveLeases = true
 	if n.o.Uptime()-n.started < rejoinedTicks*n.o.tick {
 		r.Rejoined = n.rejoined
 	}
-	r.Committed, r.Applied, r.Logged = n.state.Index, min(n.tables.applied.Load(), n.state.Index), n.last
+	r.Committed = n.state.Index
+	r.Applied = min(n.tables.applied.Load(), n.state.Index)
+	r.Logged = n.last
 	r.Serving = n.leading != nil && n.leading.serving && n.leading.leased()
 	return r
 }
@@ -126,7 +130,8 @@ func (n *node) broadcastLocked() {
 func (n *node) replicasLocked() (all []membership.Replica) {
 	for _, m := range n.state.Members {
 		out := m.describe()
-		out.Lag, out.Absence = n.lagLocked(m.ID), n.absenceLocked(m)
+		out.Lag = n.lagLocked(m.ID)
+		out.Absence = n.absenceLocked(m)
 		out.Reconnecting = n.isReconnectingLocked(m)
 		if n.hearsLocked(m) {
 			r := n.reportLocked(m.ID)
@@ -134,7 +139,8 @@ func (n *node) replicasLocked() (all []membership.Replica) {
 			out.CopiedBytes = r.CopiedBytes
 			out.CopyBytes = r.CopyBytes
 			out.Full = r.Full
-			out.Disk, out.FlushMs = r.Disk, r.Flush.Milliseconds()
+			out.Disk = r.Disk
+			out.FlushMs = r.Flush.Milliseconds()
 			out.Instance = r.Instance
 			out.KeyStage = r.KeyStage
 			out.Dir = r.Dir

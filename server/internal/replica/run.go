@@ -131,7 +131,10 @@ func (g *Group) loseLog(why error) error {
 	g.o.Log.Error("this replica has lost a part of its log, and joins its group anew: check the disk", "err", why)
 	g.o.Stats.Note(stats.Event{Kind: stats.EventDamage, Trouble: 1, Subject: g.Name(), Title: "joins its group anew", Cause: why.Error()})
 	_ = os.Mkdir(g.dir, 0o700) // It may have gone with the log.
-	return g.setIdentity(func(id *identity) { id.LogLost, id.Cause = true, why.Error() })
+	return g.setIdentity(func(id *identity) {
+		id.LogLost = true
+		id.Cause = why.Error()
+	})
 }
 
 // tendDirectory does the periodic work that may wait for the disk, and so must hold up neither raft nor watch.
@@ -140,7 +143,9 @@ func (g *Group) tendDirectory(n *node) {
 	for first := true; first || sleep(n.ctx, g.o.tick); first = false {
 		g.tables.measure(n)
 		v, id := n.view(), g.identity()
-		if (failed != 0 && failed == v.Changed) || (reflect.DeepEqual(id.Members, v.Members) && id.Forced == v.Forced) {
+		failedBefore := failed != 0 && failed == v.Changed
+		upToDate := reflect.DeepEqual(id.Members, v.Members) && id.Forced == v.Forced
+		if failedBefore || upToDate {
 			continue
 		}
 		if err := g.setIdentity(func(id *identity) {

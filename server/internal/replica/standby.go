@@ -143,15 +143,19 @@ func (g *Group) absence() (a membership.Absence) {
 	case g.id.ID == 0 || g.id.Removed:
 		return a
 	case g.offline == errDuplicate:
-		a.Kind, a.Reason = membership.Duplicate, g.offline.Error()
+		a.Kind = membership.Duplicate
+		a.Reason = g.offline.Error()
 	case errors.Is(g.offline, errDiverged):
-		a.Kind, a.Reason = membership.Contradicted, g.offline.Error()
+		a.Kind = membership.Contradicted
+		a.Reason = g.offline.Error()
 	case g.offline != nil:
-		a.Kind, a.Reason = membership.Offline, g.offline.Error()
+		a.Kind = membership.Offline
+		a.Reason = g.offline.Error()
 	case g.node.Load() != nil:
 		return a
 	case g.id.LogLost:
-		a.Kind, a.Reason = membership.Joining, cmp.Or(g.id.Cause, "its log is damaged")
+		a.Kind = membership.Joining
+		a.Reason = cmp.Or(g.id.Cause, "its log is damaged")
 	case g.DiskHangs():
 		a.Kind = membership.Starting
 		a.Reason = "its disk hangs"
@@ -209,7 +213,8 @@ func (g *Group) standbyStatus(id identity, own membership.Absence) (s membership
 		i = len(s.Replicas)
 		s.Replicas = append(s.Replicas, member{Name: id.Name, Addresses: g.o.Addresses}.describe())
 	}
-	s.Absence, s.Replicas[i].Absence = own, own
+	s.Absence = own
+	s.Replicas[i].Absence = own
 	return s
 }
 

@@ -115,7 +115,8 @@ func (s *state) apply(e *pb.Entry) (change *pb.ConfChange, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("this version cannot read entry %d of the group's log (%w): upgrade it", e.GetIndex(), err)
 	}
-	s.Index, s.Term = e.GetIndex(), e.GetTerm()
+	s.Index = e.GetIndex()
+	s.Term = e.GetTerm()
 	return change, nil
 }
 
@@ -123,7 +124,8 @@ func (s *state) change(kind pb.ConfChangeType, m member) {
 	s.Members = slices.Clone(s.Members)
 	switch i := slices.IndexFunc(s.Members, func(old member) bool { return old.ID == m.ID }); {
 	case i < 0 && kind == pb.ConfChangeAddLearnerNode:
-		s.Members, s.NextID = append(s.Members, m), m.ID+1
+		s.Members = append(s.Members, m)
+		s.NextID = m.ID + 1
 	case i >= 0 && kind == pb.ConfChangeRemoveNode:
 		s.Members = slices.Delete(s.Members, i, i+1)
 	case i >= 0:

@@ -239,7 +239,8 @@ func (t *tables) close() {
 	if dev := t.device(); dev != nil {
 		t.examine()
 		t.update(func() {
-			t.dev, t.closing = nil, dev
+			t.dev = nil
+			t.closing = dev
 			t.usable = false
 		})
 		_ = dev.Close()

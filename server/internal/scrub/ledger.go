@@ -139,7 +139,8 @@ func (l *Ledger) Report(entry Entry) {
 	if !utf8.ValidString(entry.Detail) { // It may hold a name, which JSON would change.
 		entry.Detail = strconv.Quote(entry.Detail)
 	}
-	entry.Found, entry.Evidence = time.Now(), bytes.Clone(entry.Evidence)
+	entry.Found = time.Now()
+	entry.Evidence = bytes.Clone(entry.Evidence)
 	l.entries[entry.Key] = entry
 	l.entered++
 	if l.sorted != nil {
@@ -184,7 +185,8 @@ func (l *Ledger) forgetLocked(key Key) {
 func (l *Ledger) takeNews() (news []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	news, l.news = l.news, nil
+	news = l.news
+	l.news = nil
 	return news
 }
 

@@ -87,14 +87,17 @@ func (s *Scrubber) progress() Status {
 	v.Percent = min(100*v.ReadBytes/max(v.TotalBytes, 1), 99)
 	switch {
 	case v.Started.IsZero():
-		v.State, v.Next = "idle", s.state.due(time.Now(), s.interval())
+		v.State = "idle"
+		v.Next = s.state.due(time.Now(), s.interval())
 		if !v.Last.Completed.IsZero() {
 			v.Percent = 100
 		}
 	case !s.state.running():
-		v.State, v.Next = "stopped", s.state.due(time.Now(), s.interval())
+		v.State = "stopped"
+		v.Next = s.state.due(time.Now(), s.interval())
 	case s.err != nil:
-		v.State, v.Error = "failed", s.err.Error()
+		v.State = "failed"
+		v.Error = s.err.Error()
 	default:
 		v.Yielding = s.busy
 	}

@@ -49,7 +49,8 @@ func (s *Scrubber) page(after []byte) *wirepb.DamagedReply {
 	}
 	slices.SortFunc(keys, bytes.Compare)
 	keys = slices.CompactFunc(keys, bytes.Equal)
-	reply.Fids, reply.More = bytes.Join(keys[:min(len(keys), pageFiles)], nil), len(keys) > pageFiles
+	reply.Fids = bytes.Join(keys[:min(len(keys), pageFiles)], nil)
+	reply.More = len(keys) > pageFiles
 	return reply
 }
 

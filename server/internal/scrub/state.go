@@ -104,7 +104,8 @@ const stateKey = "s"
 // loadState returns the zero state, which starts a pass, if the stored one is absent or damaged.
 func loadState(kv store.KV, table store.Table) (s state, err error) {
 	value, err := kv.Get(env.New(), table, []byte(stateKey))
-	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrDamaged) || (err == nil && json.Unmarshal(value, &s) != nil) {
+	malformed := err == nil && json.Unmarshal(value, &s) != nil
+	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrDamaged) || malformed {
 		return state{}, nil
 	}
 	return s, err

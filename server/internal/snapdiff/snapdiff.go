@@ -78,9 +78,11 @@ func Page(o Options, q *snapshots.DiffQuery) (*snapshots.DiffPage, error) {
 			return nil, status.Errorf(status.NotExist, "the directory is not in the snapshot %q: name one above it", name)
 		}
 	}
-	d.earlier, d.later = d.sides[0], both[1].Epoch
+	d.earlier = d.sides[0]
+	d.later = both[1].Epoch
 	if both[1].Epoch < both[0].Epoch {
-		d.earlier, d.later = d.sides[1], both[0].Epoch
+		d.earlier = d.sides[1]
+		d.later = both[0].Epoch
 	}
 	err := d.fill(q.Cursor)
 	for _, s := range both { // A sweep may have removed images meanwhile.

@@ -217,7 +217,8 @@ func (s *osts) send(ctx context.Context, o *osp.OSP, wait time.Duration, q *wire
 		st.instance = r.Instance
 	}
 	if highest := min(fid.Epoch(reply.Highest), fid.MaxEpoch); highest > s.confirmed[o.Index()] {
-		s.confirmed[o.Index()], s.unsaved = highest, true
+		s.confirmed[o.Index()] = highest
+		s.unsaved = true
 	}
 	return nil
 }

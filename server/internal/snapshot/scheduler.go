@@ -149,7 +149,8 @@ func (s *scheduler) create(c snapshots.Class, now snapshots.Moment) error {
 func (s *scheduler) noteFailure(c snapshots.Class, d *due, err error) {
 	s.mu.Lock()
 	first := d.why == ""
-	d.failed, d.why = time.Now(), err.Error()
+	d.failed = time.Now()
+	d.why = err.Error()
 	s.mu.Unlock()
 	if first {
 		s.m.o.Log.Warn("a scheduled snapshot has failed: it is tried again", "class", c.Name, "err", err)

@@ -55,7 +55,8 @@ func decodeCut(key, value []byte) (c Cut, ok bool) {
 		return c, false
 	}
 	_, c.Epoch = history.SplitEpoch(key)
-	c.Part, c.Transno = Part(value[0]), binary.BigEndian.Uint64(value[1:])
+	c.Part = Part(value[0])
+	c.Transno = binary.BigEndian.Uint64(value[1:])
 	for id := range slices.Chunk(value[9:], 8) {
 		c.Unsure = append(c.Unsure, binary.BigEndian.Uint64(id))
 	}
@@ -266,7 +267,8 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 		}
 		switch {
 		case c.Part == Confirmed, c.Epoch <= was.highest:
-			c.Part, c.Transno = lost, s.ofd.Transnos.Newest()
+			c.Part = lost
+			c.Transno = s.ofd.Transnos.Newest()
 			s.o.Log.Warn("this OST does not have the history of a snapshot: files with other copies are repaired, "+
 				"and the others give EIO in that snapshot", "target", s.o.Name, "epoch", c.Epoch)
 		case c.Part == Earlier && c.Epoch <= o.Restored:
@@ -275,7 +277,8 @@ func (s *Store) apply(o Order, epoch fid.Epoch) error {
 			c.Part = Confirmed
 			c.Transno = 0
 		case c.Part == Earlier:
-			c.Part, c.Transno = Confirmed, s.ofd.Transnos.Newest()
+			c.Part = Confirmed
+			c.Transno = s.ofd.Transnos.Newest()
 		}
 		add(c)
 		needsSweep = true

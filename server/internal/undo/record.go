@@ -162,7 +162,8 @@ func decodeSegment(key, v []byte) *segment {
 			continue
 		}
 		if sound = len(sums) >= 4; sound {
-			s.sums[i], sums = binary.BigEndian.Uint32(sums), sums[4:]
+			s.sums[i] = binary.BigEndian.Uint32(sums)
+			sums = sums[4:]
 		}
 	}
 	if !sound || len(sums) > 0 {

@@ -87,7 +87,8 @@ func (m Repairer) set(d *Description) {
 	}
 	h := header{trust: trustNone, size: min(d.Size, ofd.MaxObjectBytes), blocks: d.Blocks, mtime: d.Mtime}
 	if d.Sound {
-		h.trust, h.transno = trustVouched, m.p.s.ofd.Transnos.Next()
+		h.trust = trustVouched
+		h.transno = m.p.s.ofd.Transnos.Next()
 	}
 	m.p.setHeader(d.Epoch, h)
 }

@@ -64,7 +64,8 @@ func (t *splitAppends) remove(node uint64, only *splitAppend) (s *splitAppend, e
 	delete(t.byNode, node)
 	t.count.Store(int32(len(t.byNode)))
 	close(s.over)
-	end, s.end = s.end, nil
+	end = s.end
+	s.end = nil
 	return s, end
 }
 

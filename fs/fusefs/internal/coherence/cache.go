@@ -129,7 +129,8 @@ func New(o Options) *Cache {
 	m := &mount{Nodes: o.Nodes, client: o.Client, conn: o.Conn, log: o.Log, proc: o.Proc, seesThreads: o.Proc.ShowsThreads()}
 	m.overridesModes = procfs.HasCapability(unix.CAP_DAC_OVERRIDE) || procfs.HasCapability(unix.CAP_DAC_READ_SEARCH)
 	m.life, m.stop = context.WithCancel(context.Background())
-	m.internal.byThread, m.anchor.root = xsync.NewMap[uint32, *internalReplies](), -1
+	m.internal.byThread = xsync.NewMap[uint32, *internalReplies]()
+	m.anchor.root = -1
 	m.readers.byNode = xsync.NewMap[uint64, *fileReaders]()
 	m.features.set(featureCallerSyscall, m.seesThreads && m.proc.ShowsCalls())
 	m.fallbacks.register(o.Stats, o.StatsPrefix+"fallback_stats")

@@ -62,7 +62,8 @@ func (t *directoryTable) add(node uint64, at dirName) {
 	if d.at != at && at.name != "." && at.name != ".." {
 		t.vacateLocked(d.at)
 		t.vacateLocked(at)
-		d.at, t.byName[at] = at, node
+		d.at = at
+		t.byName[at] = node
 		if d.dead {
 			d.dead = false
 			d.revivals = d.revivals + 1
@@ -188,7 +189,8 @@ func (t *directoryTable) renamed(from, to dirName, exchange bool) {
 	defer t.mu.Unlock()
 	name := func(node uint64, at dirName) {
 		if node != 0 {
-			t.byName[at], t.byNode[node] = node, directory{at: at, revivals: t.byNode[node].revivals}
+			t.byName[at] = node
+			t.byNode[node] = directory{at: at, revivals: t.byNode[node].revivals}
 		}
 	}
 	moved, replaced := t.unnameLocked(from), t.unnameLocked(to)

@@ -146,13 +146,16 @@ func (m *mount) internalLookup(e *internalReplies, parent uint64, name string, o
 	case e.abandoned.Load():
 		return fuse.EINTR // It leaves the kernel's cache as it is.
 	case parent == e.parent && name != ".":
-		out.NodeId, out.Attr = e.child, m.placeholder(e.child, e.childType)
+		out.NodeId = e.child
+		out.Attr = m.placeholder(e.child, e.childType)
 	case parent == fuse.FUSE_ROOT_ID && len(name) > attr.NameMax:
-		out.NodeId, out.Attr = nodeDirectory, nodeDirectoryAttr()
+		out.NodeId = nodeDirectory
+		out.Attr = nodeDirectoryAttr()
 		out.SetEntryTimeout(forever)
 		out.SetAttrTimeout(forever)
 	case parent == nodeDirectory && err == nil:
-		out.NodeId, out.Attr = node, m.placeholder(node, attr.TypeFile)
+		out.NodeId = node
+		out.Attr = m.placeholder(node, attr.TypeFile)
 		out.SetEntryTimeout(forever)
 	default: // open_by_handle_at(2) looks "." up in a node that the kernel does not have.
 		return fuse.ENOENT

@@ -38,7 +38,8 @@ func (t *readerTable) noteFill(node, off, n, size uint64) {
 	fills := &f.fills
 	switch {
 	case n < size && (fills.state == fillsNone || fills.state == fillsEvicted):
-		fills.state, fills.page = fillsOne, (off+n)/pageSize()*pageSize()
+		fills.state = fillsOne
+		fills.page = (off + n) / pageSize() * pageSize()
 	case n < size, fills.state == fillsOne && off <= fills.page && fills.page < off+size:
 		fills.state = fillsUnknown
 	default:

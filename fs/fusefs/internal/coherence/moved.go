@@ -203,7 +203,8 @@ func (n *Names) pathOf(ctx context.Context, node uint64) (path []pathStep, err e
 		if err != nil || len(path) == depthMax {
 			return nil, cmp.Or(err, error(status.Stale))
 		}
-		path, node = append(path, pathStep{at.name, node}), at.parent
+		path = append(path, pathStep{at.name, node})
+		node = at.parent
 	}
 	slices.Reverse(path)
 	return path, nil

@@ -22,7 +22,9 @@ func Reset(ctx context.Context, o Options) error {
 	var users [][]byte
 	err := o.Device.Scan(env.New(), o.Users, nil, nil, func(k, v []byte) bool {
 		u, _ := decodeUser(k, v, &h) // One that does not decode tells nothing.
-		gone, lastID, users = max(gone, u.done), max(lastID, u.id), append(users, bytes.Clone(k))
+		gone = max(gone, u.done)
+		lastID = max(lastID, u.id)
+		users = append(users, bytes.Clone(k))
 		return true
 	})
 	h.gone = max(h.gone, gone)

@@ -248,7 +248,9 @@ func (c *Checker) inode(f fid.FID, v []byte) {
 	for piece := range d.Records {
 		x.pieces += c.pieceSum(piece)
 	}
-	x.kind, x.nlink, x.content = n.Kind(), n.Nlink, uint64(n.Content.Transno)
+	x.kind = n.Kind()
+	x.nlink = n.Nlink
+	x.content = uint64(n.Content.Transno)
 	x.osts = c.index.note(0, n)
 	x.entries = uint32(min(n.Entries, 1<<32-1))
 	if len(n.Links) >= record.LinksMax-record.LinkSizeMax {

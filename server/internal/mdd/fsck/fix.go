@@ -192,7 +192,8 @@ func (r *Repairer) fixInode(p *Problem) (string, error) {
 				return fmt.Sprintf("%d names are restored", restored), err
 			}
 		}
-		n.Nlink, done = uint32(p.Right.Count), fmt.Sprintf("set to %d", p.Right.Count)
+		n.Nlink = uint32(p.Right.Count)
+		done = fmt.Sprintf("set to %d", p.Right.Count)
 		if r.live != nil && p.Right.Count == 0 && !r.live.IsOpen(n.FID) {
 			r.t.DeleteOrphan(n.FID)
 			return "removed, nobody has it open", r.t.Destroy(n)

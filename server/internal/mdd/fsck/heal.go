@@ -32,7 +32,11 @@ func (c *Checker) healEntry(k, v []byte) bool {
 
 // checkQueued holds the entry that an inode has in the heal queue against its record v, which has not changed.
 func (c *Checker) checkQueued(f fid.FID, v []byte, has byte) {
-	if (has == 0 && !c.mirrored) || c.n.Decode(f, v) != nil || c.tmpl.Decode(c.n.Layout) != nil || has == rightEntry(&c.tmpl, has) {
+	if has == 0 && !c.mirrored {
+		return
+	}
+	undecodable := c.n.Decode(f, v) != nil || c.tmpl.Decode(c.n.Layout) != nil
+	if undecodable || has == rightEntry(&c.tmpl, has) {
 		return
 	}
 	detail := "it is in the heal queue, and has no copy that needs healing"

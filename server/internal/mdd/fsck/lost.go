@@ -33,7 +33,8 @@ func (r *Repairer) replaceInode(p *Problem) (string, error) {
 		mode = attr.TypeFile
 	}
 	n := mdd.BlankInode(p.FID, mode, r.t.Now)
-	n.State, n.Nlink = record.StateLost, max(r.names[p.FID].count, 1)
+	n.State = record.StateLost
+	n.Nlink = max(r.names[p.FID].count, 1)
 	r.relink(&n)
 	r.t.Charges.AddUnchecked(&n)
 	r.t.PutNew(&n)

@@ -57,9 +57,11 @@ func (r *Repairer) listObjects(problems []*Problem) error {
 func (r *Repairer) repairLive(ctx context.Context, p *Problem) (done string, err error) {
 	switch p.Kind {
 	case ProblemSize:
-		done, err = "the objects are asked from now on", r.Unsize(ctx, p.FID)
+		done = "the objects are asked from now on"
+		err = r.Unsize(ctx, p.FID)
 	case ProblemObjectOwner, ProblemObjectIDs:
-		done, err = "its OST is told", r.tellOwner(ctx, p.FID)
+		done = "its OST is told"
+		err = r.tellOwner(ctx, p.FID)
 	case ProblemOrphanObject, ProblemObjectRecord:
 		done, err = r.fixObject(ctx, p)
 	case ProblemLastUsed:
@@ -69,7 +71,8 @@ func (r *Repairer) repairLive(ctx context.Context, p *Problem) (done string, err
 			return r.live.UseObject(layout.Stripe{OST: p.Object.OST, Object: fid.ObjectID{Group: p.Object.Object.Group, ID: highest}})
 		})
 	case ProblemLog:
-		done, err = "record removed", r.dropLog(ctx, p)
+		done = "record removed"
+		err = r.dropLog(ctx, p)
 	default:
 		return r.Fix(ctx, p)
 	}

@@ -103,7 +103,9 @@ func (n *Inode) Data() (d Data) {
 	if len(b) == 0 {
 		return d
 	}
-	d.Size, d.Version, d.Mtime = int(be.Uint32(b)), be.Uint64(b[4:]), int64(be.Uint64(b[12:]))
+	d.Size = int(be.Uint32(b))
+	d.Version = be.Uint64(b[4:])
+	d.Mtime = int64(be.Uint64(b[12:]))
 	rest := b[dataFixed+copy(d.Blocks[:], n.Present()):]
 	d.Inline = rest[copy(d.Pieces[:], rest[:b[dataAtPieces]]):]
 	return d

@@ -230,12 +230,22 @@ func (n *Inode) Decode(f fid.FID, v []byte) error {
 	}
 	be := binary.BigEndian
 	*n = Inode{State: v[1] &^ StateSizeValid}
-	n.FID, n.SizeValid = f, v[1]&StateSizeValid != 0
+	n.FID = f
+	n.SizeValid = v[1]&StateSizeValid != 0
 	n.Mode = uint32(be.Uint16(v[2:]))
-	n.UID, n.GID, n.ProjID = be.Uint32(v[4:]), be.Uint32(v[8:]), be.Uint32(v[12:])
-	n.Nlink, n.Rdev, n.Flags = be.Uint32(v[atNlink:]), be.Uint32(v[20:]), attr.Flags(be.Uint32(v[24:]))
-	n.SetattrGen, n.Size, n.Blocks = be.Uint32(v[28:]), be.Uint64(v[atSize:]), be.Uint64(v[40:])
-	n.Atime, n.Mtime, n.Ctime, n.Btime = GetTime(v[48:]), GetTime(v[atMtime:]), GetTime(v[atCtime:]), GetTime(v[84:])
+	n.UID = be.Uint32(v[4:])
+	n.GID = be.Uint32(v[8:])
+	n.ProjID = be.Uint32(v[12:])
+	n.Nlink = be.Uint32(v[atNlink:])
+	n.Rdev = be.Uint32(v[20:])
+	n.Flags = attr.Flags(be.Uint32(v[24:]))
+	n.SetattrGen = be.Uint32(v[28:])
+	n.Size = be.Uint64(v[atSize:])
+	n.Blocks = be.Uint64(v[40:])
+	n.Atime = GetTime(v[48:])
+	n.Mtime = GetTime(v[atMtime:])
+	n.Ctime = GetTime(v[atCtime:])
+	n.Btime = GetTime(v[84:])
 	n.Own = Stamp{Transno: store.Transno(be.Uint64(v[AtOwnStamp:])), Client: be.Uint64(v[104:])}
 	n.Content = Stamp{Transno: store.Transno(be.Uint64(v[AtContentStamp:])), Client: be.Uint64(v[atContentCli:])}
 	if err := n.decodeSections(v[InodeFixed:]); err != nil {
@@ -389,10 +399,12 @@ func Salvage(f fid.FID, v []byte, n *Inode) (lost []string, usable bool) {
 	}
 	var l layout.Layout
 	if l.Decode(n.DefaultLayout) != nil {
-		n.DefaultLayout, lost = nil, append(lost, "default layout")
+		n.DefaultLayout = nil
+		lost = append(lost, "default layout")
 	}
 	if _, err := n.Xattrs.tally(); err != nil {
-		n.Xattrs, lost = nil, append(lost, "extended attributes")
+		n.Xattrs = nil
+		lost = append(lost, "extended attributes")
 	}
 	unread := n.Links
 	for _, next, err := unread.next(); err == nil; _, next, err = unread.next() {

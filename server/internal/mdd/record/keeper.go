@@ -49,7 +49,8 @@ func (n *Inode) Kept() Kept {
 // Keeper returns the keeper that takes the place of file n, in e's memory.
 func (n *Inode) Keeper(e *env.Env, k Kept) Inode {
 	keeper := Inode{State: StateWritten | StateChowned, Own: n.Own, Content: n.Content, Layout: n.Layout, dataID: n.dataID}
-	keeper.FID, keeper.Mode = n.FID, n.Type()
+	keeper.FID = n.FID
+	keeper.Mode = n.Type()
 	keeper.Size = n.Size
 	keeper.Blocks = n.Blocks
 	keeper.Mtime = n.Mtime

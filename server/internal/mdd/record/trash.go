@@ -180,7 +180,9 @@ func (m PurgeMark) Encode(e *env.Env) (key, value []byte) {
 
 // DecodePurgeMark returns false for a record of the table that is no mark.
 func DecodePurgeMark(key, value []byte) (PurgeMark, bool) {
-	if len(key) != purgeMarkKeySize || key[0] != PurgeMarkPrefix[0] || (len(value) != 8 && len(value) != 16) {
+	validKey := len(key) == purgeMarkKeySize && key[0] == PurgeMarkPrefix[0]
+	validValue := len(value) == 8 || len(value) == 16
+	if !validKey || !validValue {
 		return PurgeMark{}, false
 	}
 	be := binary.BigEndian
