@@ -137,15 +137,15 @@ func (m *mds) storeCertLifetime() {
 	_ = m.authority.StoreLifetime(m.lifetime.ctx) // It fails when this replica no longer leads.
 }
 
-// becomeHome has the node make its own credentials with the authority's key, and take petitions. Call it before the port is served.
-func (n *Node) becomeHome(secret []byte) (err error) {
+// becomeIssuer has the node make its own credentials with the authority's key, and take petitions. Call it before the port is served.
+func (n *Node) becomeIssuer(secret []byte) (err error) {
 	t := &n.trust
 	if t.guard == nil {
 		return nil
 	}
 	t.guard.Desk = n.issuer()
 	issue := func() (*auth.Credential, error) {
-		current := t.homeSecret()
+		current := t.issuingSecret()
 		if current == nil {
 			current = secret
 		}

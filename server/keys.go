@@ -172,7 +172,7 @@ func (m *mds) announceKeys() uint64 {
 	return version
 }
 
-// takeSecret has a process of home issue its credentials with a later secret, at once. Before becomeHome it does nothing.
+// takeSecret has an MDS process issue its credentials with a later secret, at once. Before becomeIssuer it does nothing.
 func (n *Node) takeSecret(secret []byte) {
 	t := &n.trust
 	t.secretMu.Lock()
@@ -187,7 +187,7 @@ func (n *Node) takeSecret(secret []byte) {
 	}
 }
 
-func (t *trust) homeSecret() []byte {
+func (t *trust) issuingSecret() []byte {
 	t.secretMu.Lock()
 	defer t.secretMu.Unlock()
 	return t.secret
@@ -219,7 +219,7 @@ func (n *Node) storeSecret(ctx context.Context) auth.Stage {
 			n.takeSecret(secret)
 		}
 	}
-	secret := n.trust.homeSecret()
+	secret := n.trust.issuingSecret()
 	s, err := auth.ParseSigner(secret)
 	if err != nil {
 		return 0

@@ -259,7 +259,7 @@ func (n *Node) startAlone(ctx context.Context) error {
 	if err := m.startMGS(ctx); err != nil {
 		return err
 	}
-	if err := n.becomeHome(m.authority.Secret()); err != nil {
+	if err := n.becomeIssuer(m.authority.Secret()); err != nil {
 		return err
 	}
 	n.serveListeners()

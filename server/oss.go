@@ -24,7 +24,7 @@ import (
 type oss struct {
 	lifetime lifetime
 	stats    *stats.Registry // may be nil
-	home     *ostDir
+	dataDir  *ostDir
 	dir      string
 	// patient says that the steps wait for a disk that hangs.
 	patient  bool
@@ -49,7 +49,7 @@ type oss struct {
 
 // newOSS begins a start. Precondition: the one before has ended.
 func newOSS(d *ostDir, r *stats.Registry) *oss {
-	o := &oss{stats: r, home: d, dir: d.dir, began: time.Now(), closed: make(chan struct{})}
+	o := &oss{stats: r, dataDir: d, dir: d.dir, began: time.Now(), closed: make(chan struct{})}
 	o.lifetime.begin()
 	o.watchdog = watchdog.New(watchdog.Options{Dir: d.dir, Working: o.working, Written: o.written, Present: o.present})
 	d.update(func(s *ostDirState) {
@@ -156,7 +156,7 @@ func (set *ostSet) registerWithin(o *oss, patience time.Duration) error {
 	}
 	o.index = uint32(label.Index)
 	o.name = mgs.TargetName(label.FSName, mgs.KindOST, o.index)
-	o.home.update(func(s *ostDirState) { s.name = o.name })
+	o.dataDir.update(func(s *ostDirState) { s.name = o.name })
 	o.dev.SetStatsName(o.name)
 	set.devices.fails.name(o.dir, o.name)
 	o.noteRollback(o.dev)
@@ -202,8 +202,8 @@ func (o *oss) isClosed() bool {
 func (set *ostSet) goOnline(o *oss) {
 	o.served.Store(true)
 	o.lifetime.scrubbing.Go(func() { o.scrub.Run(o.lifetime.ctx) })
-	o.home.update(func(s *ostDirState) { s.offline = nil })
-	o.home.online.Store(o)
+	o.dataDir.update(func(s *ostDirState) { s.offline = nil })
+	o.dataDir.online.Store(o)
 	c := set.link.mgc.Last() // Later configurations find the OST online.
 	evictRevoked(o.ost.Target(), c)
 	set.shareSpace(c)

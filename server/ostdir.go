@@ -114,7 +114,7 @@ func (set *ostSet) takeOffline(o *oss, why error) {
 	if !o.lifetime.end() {
 		return
 	}
-	d := o.home
+	d := o.dataDir
 	before := d.get()
 	d.update(func(s *ostDirState) { s.offline = why })
 	if d.online.CompareAndSwap(o, nil) {
@@ -164,7 +164,7 @@ func (set *ostSet) startLater(failed *oss) {
 			return
 		}
 	}
-	d := failed.home
+	d := failed.dataDir
 	for ready := false; !ready; ready = set.disks.prober.Responds(d.dir) && !errors.Is(boltdev.CheckRoom(d.dir), syscall.ENOSPC) {
 		select {
 		case <-time.After(reportEvery):

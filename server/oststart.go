@@ -46,8 +46,8 @@ func (set *ostSet) leaveOut(o *oss, err error) error {
 	if !failsAlone(err, known) && !failsAlone(err, isFormatted(o.dir)) { // The second needs a disk that responds.
 		return err
 	}
-	if o.home.get().name == "" {
-		o.home.update(func(s *ostDirState) { s.name = was.Target })
+	if o.dataDir.get().name == "" {
+		o.dataDir.update(func(s *ostDirState) { s.name = was.Target })
 	}
 	set.takeOffline(o, err)
 	return nil
@@ -140,9 +140,9 @@ func (set *ostSet) startAll(ctx context.Context) error {
 func (set *ostSet) registerContested(ctx context.Context, contested []*oss) error {
 	ended := make(chan struct{}, len(contested))
 	for _, o := range contested {
-		o.home.turn.Lock()
+		o.dataDir.turn.Lock()
 		set.lifetime.wait.Go(func() {
-			defer o.home.turn.Unlock()
+			defer o.dataDir.turn.Unlock()
 			if err := o.run(set.lifetime.ctx, set.register); err == nil {
 				set.goOnline(o)
 				set.link.reportSoon()

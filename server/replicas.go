@@ -126,7 +126,7 @@ func (n *Node) startReplica(ctx context.Context) (err error) {
 			return cmp.Or(ctx.Err(), err)
 		}
 	}
-	if err := n.becomeHome(g.Secret()); err != nil {
+	if err := n.becomeIssuer(g.Secret()); err != nil {
 		return err
 	}
 	n.serveListeners()

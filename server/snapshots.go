@@ -15,7 +15,7 @@ func (n *Node) Snapshots(ctx context.Context, o snapshots.Order) (st snapshots.S
 }
 
 func (m *mds) serveSnapshots(ctx context.Context, q snapshots.Order) (snapshots.Status, error) {
-	return m.snapshots.Obey(ctx, q)
+	return m.snapshots.Execute(ctx, q)
 }
 
 // openSnapshots makes the manager of the snapshots, which run starts.

@@ -77,9 +77,9 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 	if file.LastFailure().Number == h.told.Load() || sameProcess(processesOf(h.c.kernel.Load()), thread, h.thread) {
 		return h.Flush()
 	}
-	var told atomic.Uint64
-	told.Store(h.told.Load())
-	return h.in.ioError(h.flush(&told))
+	var reported atomic.Uint64
+	reported.Store(h.told.Load())
+	return h.in.ioError(h.flush(&reported))
 }
 
 // Inherited reports whether a thread that closes the handle belongs to a process that has neither opened nor written it.

@@ -20,7 +20,7 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 	byHandle := in.Flags()&fuse.FUSE_GETATTR_FH != 0
 	if !byHandle && f.c.Permissions(f.node(in.NodeId), &a, func() bool { return f.callers.proc.OnlyChecks(in.Pid) }) {
 		f.putAttr(&a, &out.Attr) // Without a timeout: whoever wants times or links asks again.
-		f.cache.Inodes.Told(&in.InHeader, &a)
+		f.cache.Inodes.RecordAttr(&in.InHeader, &a)
 		return fuse.OK
 	}
 	if byHandle && f.isLost(in.Fh()) { // A read(2) asks first, and would otherwise end with ESTALE, or as if at the end of the file.
@@ -30,7 +30,7 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 		return code
 	}
 	f.putAttr(&a, &out.Attr)
-	f.cache.Inodes.Told(&in.InHeader, &a)
+	f.cache.Inodes.RecordAttr(&in.InHeader, &a)
 	out.SetTimeout(f.attrTimeout(in.NodeId, &a))
 	return fuse.OK
 }
@@ -76,7 +76,7 @@ func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut)
 	}
 	var s fuse.Attr
 	f.putAttr(&a, &s)
-	f.cache.Inodes.Told(&in.InHeader, &a)
+	f.cache.Inodes.RecordAttr(&in.InHeader, &a)
 	out.SetTimeout(f.attrTimeout(in.NodeId, &a))
 	out.Statx = fuse.Statx{
 		Mask: statxBasic | statxBtime, Blksize: s.Blksize, Nlink: s.Nlink, Uid: s.Uid, Gid: s.Gid, Mode: uint16(s.Mode),

@@ -42,8 +42,8 @@ func (f *FS) DropListing(dir fid.FID) { f.cache.Names.DropListing(dir) }
 func (f *FS) Unused(file fid.FID) { f.cache.Names.Unused(file) }
 
 // Lacks reports whether the kernel has no inode of a file.
-func (f *FS) Lacks(file fid.FID, told time.Time) bool {
-	return f.cache.Names.Lacks(file, told)
+func (f *FS) Lacks(file fid.FID, cachedAt time.Time) bool {
+	return f.cache.Names.Lacks(file, cachedAt)
 }
 
 // MayMove implements client.Mover.

@@ -34,14 +34,14 @@ const (
 	downAfterNoShare = 6 * time.Second
 	// cutAfterBlocked is how long a call may take to give up a hanging disk. After that it is blocked in a write that the server leaves unread.
 	cutAfterBlocked = time.Second
-	// verdictLasts is how long such an OST, or a slow or hanging disk, is avoided, since only another request can tell whether that has ended.
-	verdictLasts = 10 * time.Second
+	// avoidTime is how long such an OST, or a slow or hanging disk, is avoided, since only another request can tell whether that has ended.
+	avoidTime = 10 * time.Second
 )
 
 // signs is what one step of the probe has seen.
 type signs struct {
 	connected bool
-	// away is the MGS's verdict.
+	// away is the MGS's report that the disk is sick.
 	away bool
 	// pinging says that a ping is unanswered.
 	pinging bool
@@ -61,7 +61,7 @@ type signs struct {
 type probe struct {
 	disconnected, silent, stalled   time.Duration // for how long
 	blocked                         time.Duration // for how long, while the disk hangs
-	slowLeft, hungLeft, noShareLeft time.Duration // of verdictLasts
+	slowLeft, hungLeft, noShareLeft time.Duration // of avoidTime
 }
 
 func (p *probe) step(s signs) Health {
@@ -77,17 +77,17 @@ func (p *probe) step(s signs) Health {
 	p.slowLeft = max(p.slowLeft-probeEvery, 0)
 	p.hungLeft = max(p.hungLeft-probeEvery, 0)
 	if s.longestRead >= slowAfter {
-		p.slowLeft = verdictLasts
+		p.slowLeft = avoidTime
 	}
 	if p.stalled >= downAfterStall {
-		p.hungLeft = verdictLasts
+		p.hungLeft = avoidTime
 	} else if s.diskDone {
 		p.hungLeft = 0
 	}
 	p.blocked = count(p.blocked, s.blocked && s.connected && p.hungLeft > 0)
 	p.noShareLeft = max(p.noShareLeft-probeEvery, 0)
 	if s.noShare || s.noShareNearby {
-		p.noShareLeft = verdictLasts
+		p.noShareLeft = avoidTime
 	}
 	switch {
 	case s.away, p.disconnected >= downAfterDisconnect, p.silent >= downAfterSilence, p.hungLeft > 0, p.noShareLeft > 0:

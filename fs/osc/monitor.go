@@ -59,7 +59,7 @@ func (c *OSC) Health() Health {
 	return h
 }
 
-// SetAway passes on the MGS's verdict that the OST's disk is sick. The OST is Down meanwhile, and still gets the requests that need it.
+// SetAway passes on the MGS's report that the OST's disk is sick. The OST is Down meanwhile, and still gets the requests that need it.
 func (c *OSC) SetAway(away bool) { c.monitor.away.Store(away) }
 
 // noteNoShare follows each refusal of a change that has been waiting for quota since a time.
@@ -103,7 +103,7 @@ func (c *OSC) watch() {
 	}
 }
 
-// warnNeighbours has the server's other OSTs examined now. A call that needs several of them would otherwise wait for each verdict in turn.
+// warnNeighbours has the server's other OSTs examined now. A call that needs several of them would otherwise wait for each result in turn.
 func (c *OSC) warnNeighbours(noShare bool) {
 	if c.o.Neighbours == nil {
 		return

@@ -59,10 +59,10 @@ type Call struct {
 	summed   bool
 	prior    bool
 	limited  bool // the reply has wire.FlagLimited
-	// limitTold is how long the request had waited for a limit at its last notice.
-	limitTold time.Duration
-	cost      int64 // charged to its node
-	memory    memoryCharge
+	// limitNotified is how long the request had waited for a limit at its last notice.
+	limitNotified time.Duration
+	cost          int64 // charged to its node
+	memory        memoryCharge
 	// worker has begun to serve it; nil for a call that no connection has read.
 	worker *worker
 	// held is 1 when Serve has said ErrHeld and 2 when Finish has run too; whoever comes second gives the call back.

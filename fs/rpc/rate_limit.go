@@ -38,7 +38,7 @@ func (c *Call) MayLimit() bool {
 // BeginLimitWait says that the request is over a rate limit. EndLimitWait must follow. Precondition: MayLimit.
 func (c *Call) BeginLimitWait() {
 	c.limited = c.Conn.knowsLimits
-	c.limitTold = 0
+	c.limitNotified = 0
 	if c.limited && c.memory.share != nil {
 		c.Conn.beginWait(waitLimited)
 	}
@@ -46,9 +46,9 @@ func (c *Call) BeginLimitWait() {
 
 // ContinueLimitWait tells the client now and then that a limit holds this request, so that health can tell the wait from a hang.
 func (c *Call) ContinueLimitWait(waited time.Duration) {
-	isDue := c.limited && waited-c.limitTold >= limitNoticeEvery
+	isDue := c.limited && waited-c.limitNotified >= limitNoticeEvery
 	if isDue && c.Conn.sendNotice(true, c.Header.XID) {
-		c.limitTold = waited
+		c.limitNotified = waited
 	}
 }
 

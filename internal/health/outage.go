@@ -147,8 +147,8 @@ func (c *Cluster) serverOutage(targets []*Target, runs bool) admin.Finding {
 		}
 		f.Remedy = "A data directory was wiped or replaced, is not mounted, or is missing from --data. " +
 			"If the data still exists, restart the server with it. "
-	case first.Reason == neverHeard:
-		f.Title = "is down: " + neverHeard
+	case first.Reason == neverReported:
+		f.Title = "is down: " + neverReported
 	case first.State == StateUnreachable && first.SinceMs != 0:
 		f.Title = "has been down for " + phrase.Age(max(c.Taken.UnixMilli()-first.SinceMs, 0))
 	default:

@@ -75,8 +75,8 @@ type TargetReport struct {
 	Age time.Duration // since the last report of this target
 }
 
-// neverHeard is the reason of a target of which nobody knows for how long it has been down.
-const neverHeard = "it has not reported since the MGS started"
+// neverReported is the reason of a target of which nobody knows for how long it has been down.
+const neverReported = "it has not reported since the MGS started"
 
 // ReportOf converts a target of the MGS's view. address is where people reach it. Since stays zero.
 func ReportOf(t *wirepb.Target, address string) TargetReport {
@@ -103,7 +103,7 @@ func ReportOf(t *wirepb.Target, address string) TargetReport {
 		r.Reason = "its connection to the MGS is gone"
 	case "":
 		r.State = StateUnreachable
-		r.Reason = neverHeard
+		r.Reason = neverReported
 	}
 	return r
 }

@@ -1,3 +1,3 @@
-// Package snapshots has the plain values by which tools and servers speak of snapshots: names, orders, the status, the
+// Package snapshots has the plain values by which tools and servers speak of snapshots: names, commands, the status, the
 // schedule and its decisions, and the pages of a diff. It does no I/O.
 package snapshots

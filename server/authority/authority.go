@@ -307,7 +307,7 @@ func (a *Authority) NewToken(ctx context.Context, q *auth.Order) (string, error)
 		if valid >= recordsMax {
 			return nil, status.Errorf(status.NoSpace, "%d tokens are valid, the most there can be: wait until some expire", valid)
 		}
-		if replaces := q.Roles&rpc.RoleMDS != 0 && q.Name != a.o.Name && slices.Contains(a.homeNames(), q.Name); q.Name != "" && !replaces {
+		if replaces := q.Roles&rpc.RoleMDS != 0 && q.Name != a.o.Name && slices.Contains(a.replicaNames(), q.Name); q.Name != "" && !replaces {
 			if err := a.checkNameLocked(q.Name); err != nil {
 				return nil, err
 			}

@@ -150,7 +150,7 @@ func (a *Authority) renewableLocked(p *auth.Petition, shown *auth.Certificate, n
 // admitLocked makes a new node, with the roles that it has asked for.
 func (a *Authority) admitLocked(p *auth.Petition, t *token) (node, error) {
 	taken := map[string]bool{}
-	for _, name := range a.homeNames() {
+	for _, name := range a.replicaNames() {
 		taken[name] = true
 	}
 	for _, n := range a.nodes {
@@ -195,7 +195,7 @@ func (a *Authority) checkNameLocked(name string) error {
 	if parseID(name) != 0 { // Who revoked it by that name would hit the node of that number.
 		return refuse("the name %s looks like the ID of a node: choose another", name)
 	}
-	if slices.Contains(a.homeNames(), name) || len(a.namedLocked(name)) > 0 {
+	if slices.Contains(a.replicaNames(), name) || len(a.namedLocked(name)) > 0 {
 		return errTaken(name)
 	}
 	return nil

@@ -26,7 +26,7 @@ func (a *Authority) Nodes() []auth.Node {
 	defer a.mu.Unlock()
 	now := a.o.Now()
 	var list []auth.Node
-	for _, name := range a.homeNames() {
+	for _, name := range a.replicaNames() {
 		list = append(list, home(name).listed(now))
 	}
 	homes := len(list)
@@ -65,7 +65,7 @@ func (a *Authority) namedLocked(name string) (found []*node) {
 func (a *Authority) findLocked(name string) (node, error) {
 	id, named := parseID(name), a.namedLocked(name)
 	isReplicaID := strings.HasPrefix(name, auth.FormatID(auth.HomeID)+".")
-	isReplicaName := len(a.homeNames()) > 1 && slices.Contains(a.homeNames(), name)
+	isReplicaName := len(a.replicaNames()) > 1 && slices.Contains(a.replicaNames(), name)
 	switch {
 	case a.nodes[id] != nil:
 		return *a.nodes[id], nil

@@ -32,8 +32,8 @@ func IssueHome(secret []byte, name string, life time.Duration) (*auth.Credential
 	return signer.Issue(auth.Certificate{Identity: home(name).identity(), Issued: now, Expires: now.Add(cmp.Or(life, defaultLifetime))})
 }
 
-// homeNames are the names that home goes by: those of its replicas.
-func (a *Authority) homeNames() []string {
+// replicaNames are the names of the replicas of the MDS.
+func (a *Authority) replicaNames() []string {
 	if a.o.Replicas != nil {
 		if names := a.o.Replicas(); len(names) > 0 {
 			return names
@@ -53,7 +53,7 @@ func (a *Authority) grantReplica(p *auth.Petition) ([]byte, error) {
 		return nil, err
 	}
 	name := cmp.Or(t.Name, p.Name, nameOf(p.Host, rpc.RoleMDS))
-	if err := a.checkNameLocked(name); err != nil && !slices.Contains(a.homeNames(), name) {
+	if err := a.checkNameLocked(name); err != nil && !slices.Contains(a.replicaNames(), name) {
 		return nil, err
 	}
 	a.noteJoin(t, name, "was admitted as a replica")

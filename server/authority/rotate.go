@@ -131,7 +131,7 @@ func (a *Authority) KeyStatus() *auth.KeyStatus {
 	return k
 }
 
-// credibleLocked returns what a petitioner is known to be, or nil. A certificate of an earlier generation says nothing, since
+// credibleLocked returns what a requester is known to be, or nil. A certificate of an earlier generation says nothing, since
 // whoever has a backup can sign one. Its holder is known by its own key, which no backup has.
 func (a *Authority) credibleLocked(p *auth.Petition, shown *auth.Certificate, now time.Time) *auth.Certificate {
 	s := a.signer.Load()
@@ -156,7 +156,7 @@ type olderKey struct {
 	Expires    time.Time `json:"expires"`
 }
 
-// isProvenBy reports whether a petitioner is the node. The newest key always proves that. An older one does if it asks again for
+// isProvenBy reports whether a requester is the node. The newest key always proves that. An older one does if it asks again for
 // the certificate whose reply was lost; or, until it expires, during a rotation and while the node has got no later generation.
 func (n *node) isProvenBy(p *auth.Petition, rotating bool, now time.Time) bool {
 	older := n.older(p.Proven.Key)

@@ -90,7 +90,7 @@ func eachRecord[T any](ctx context.Context, records target.Records, t store.Tabl
 	return err
 }
 
-// spliced reports the suspects that are spliced. It does not wait for the MDT's own verdict.
+// spliced reports the suspects that are spliced. It does not wait for the MDT's own result.
 func (r *round) spliced(ctx context.Context) error {
 	m := r.s.mdt
 	return r.suspects(ctx, func(s *suspect) error {

@@ -16,10 +16,10 @@ const (
 	demandPause = 20 * time.Millisecond
 )
 
-// Demand sends a callback that the client has to obey as it does the recall of a lock, and evicts the client by the same rules. The callback is
+// Demand sends a callback that the client has to execute as it does the recall of a lock, and evicts the client by the same rules. The callback is
 // repeated after a reply of kind Again and after a reconnect. Time does not count against the client while excused reports true.
 // Demand reports false if the client is gone. Errors are ctx's, Stopping, and NotSystem if the client does not know the callback.
-func (s *Server) Demand(ctx context.Context, cl *Client, r *rpc.Request, excused func() bool) (obeyed bool, err error) {
+func (s *Server) Demand(ctx context.Context, cl *Client, r *rpc.Request, excused func() bool) (executed bool, err error) {
 	for began := time.Now(); ; {
 		called := time.Now()
 		err := s.call(cl, r)

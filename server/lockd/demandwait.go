@@ -8,7 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 )
 
-// demandWait is a request that waits until a client has obeyed a Demand.
+// demandWait is a request that waits until a client has executed a Demand.
 type demandWait struct {
 	res            ldlm.ResID
 	holder, waiter Recipient

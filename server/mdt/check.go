@@ -156,7 +156,7 @@ type Problem struct {
 	// Object is one of an OST, Found what that has of it, for problems between the two.
 	Object layout.Stripe
 	Found  File
-	right  fsck.Figures
+	right  fsck.Values
 }
 
 // Key names the problem.

@@ -220,7 +220,7 @@ func (d *delegations) recallFor(ctx context.Context, xs *export, by ldlm.Asker, 
 	return d.recall(ctx, held.by, &wirepb.RecallRequest{Inos: held.inos})
 }
 
-// recall returns when the holder has obeyed, or has been evicted.
+// recall returns when the holder has executed it, or has been evicted.
 // Precondition: no lock is held, since the holder's batches may need it.
 func (d *delegations) recall(ctx context.Context, k *inodeHolder, q *wirepb.RecallRequest) error {
 	if err := k.recalling.Acquire(ctx, 1); err != nil {
@@ -238,10 +238,10 @@ func (d *delegations) recall(ctx context.Context, k *inodeHolder, q *wirepb.Reca
 	}
 	d.recalls.Inc()
 	var r wirepb.RecallReply
-	obeyed, err := d.h.ldlm.Demand(ctx, k.xs.locks, &rpc.Request{Op: wire.OpRecall, Body: q, Reply: &r}, d.stalled())
+	executed, err := d.h.ldlm.Demand(ctx, k.xs.locks, &rpc.Request{Op: wire.OpRecall, Body: q, Reply: &r}, d.stalled())
 	if status.Of(err) == status.NotSystem { // The mount has passed to a process without write-back, which holds nothing.
 		d.dropSeqs(k, fid.SeqLast+1)
-	} else if !obeyed {
+	} else if !executed {
 		return err
 	}
 	k.mu.Lock()

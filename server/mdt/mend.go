@@ -135,7 +135,7 @@ func (l liveTarget) UseObject(s layout.Stripe) error {
 	return l.h.o.Objects.Use(l.o.Txn.Tx, l.o.Env, s)
 }
 
-func (l liveTarget) Doubt(f fid.FID) { l.h.mending.doubted = f }
+func (l liveTarget) NeedVerification(f fid.FID) { l.h.mending.doubted = f }
 
 func (l liveTarget) Acquire() error {
 	err := l.o.Admit(l.h.life, mdop.Unthrottled) // The Repairer, which also works on stopped targets, has waited for room.

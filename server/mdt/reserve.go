@@ -39,18 +39,18 @@ func (p *layoutPlan) begin(h *Handler, x *target.Export, c *rpc.Call, now attr.T
 }
 
 // allocate reserves objects by the file's own template, or its directory's default, or the file system's.
-func (p *layoutPlan) allocate(template []byte, folder *record.Inode, f fid.FID) (*osp.Allocation, error) {
-	if err := p.wishFor(template, folder); err != nil {
+func (p *layoutPlan) allocate(template []byte, dir *record.Inode, f fid.FID) (*osp.Allocation, error) {
+	if err := p.wishFor(template, dir); err != nil {
 		return nil, err
 	}
 	return p.reserveFirst(f, len(template) > 0)
 }
 
-// wishFor decodes the template that a new file in folder follows into p.wish.
-func (p *layoutPlan) wishFor(template []byte, folder *record.Inode) error {
+// wishFor decodes the template that a new file in dir follows into p.wish.
+func (p *layoutPlan) wishFor(template []byte, dir *record.Inode) error {
 	own := len(template) > 0
 	if !own {
-		template = p.defaultOf(folder)
+		template = p.defaultOf(dir)
 	}
 	if err := p.wish.Decode(template); err != nil {
 		return err
@@ -60,7 +60,7 @@ func (p *layoutPlan) wishFor(template []byte, folder *record.Inode) error {
 			return err
 		}
 	}
-	p.complete(p.defaultMirrors(folder.DefaultLayout))
+	p.complete(p.defaultMirrors(dir.DefaultLayout))
 	return nil
 }
 
@@ -98,8 +98,8 @@ func (p *layoutPlan) fitData() {
 }
 
 // defaultOf is what new inodes in a directory follow: its own default, or the root directory's, or the built-in one.
-func (p *layoutPlan) defaultOf(folder *record.Inode) []byte {
-	if b := folder.DefaultLayout; len(b) > 0 {
+func (p *layoutPlan) defaultOf(dir *record.Inode) []byte {
+	if b := dir.DefaultLayout; len(b) > 0 {
 		return b
 	}
 	if b := p.h.rootDef.Load(); b != nil {

@@ -27,7 +27,7 @@ type objectStates interface {
 	LastChange(ctx context.Context, st layout.Stripe) (osp.LastChange, error)
 }
 
-// suspects asks the OSTs which of the files that a restore has left in doubt are spliced: see record.Suspect. The record of a
+// suspects asks the OSTs which of the files that a restore has left unverified are spliced: see record.Suspect. The record of a
 // spliced file stays until the file is removed, rewritten (mdd.Txn.Rewritten) or accepted by an administrator; that of any other file is
 // removed. A write to a part of the first bytes leaves the file spliced, and so does a migration.
 type suspects struct {
@@ -124,7 +124,7 @@ func (s *suspects) survey() (bool, error) {
 	return left.Load(), err
 }
 
-// decide asks a suspect's OSTs, and records the verdict if they allow one. OSTs that do not answer are entered in away, and not asked again.
+// decide asks a suspect's OSTs, and records the result if they allow one. OSTs that do not answer are entered in away, and not asked again.
 func (s *suspects) decide(ctx context.Context, f fid.FID, r *record.Suspect, away *sync.Map) (decided bool, err error) {
 	exists, err := s.exists(f)
 	if err != nil {
@@ -170,7 +170,7 @@ func (s *suspects) mayList(f fid.FID, object layout.Stripe) bool {
 	return slices.ContainsFunc(slices.Collect(l.Objects), func(c layout.Copy) bool { return c.Stripe == object })
 }
 
-// admit comes before a verdict is recorded.
+// admit comes before a result is recorded.
 func (s *suspects) admit(ctx context.Context) error {
 	o := s.h.ops.Own()
 	defer o.End()
@@ -200,7 +200,7 @@ func (s *suspects) get(e *env.Env, f fid.FID) (*record.Suspect, error) {
 	return &r, err
 }
 
-// settle records a verdict, unless the file has been cleared meanwhile: it may have been written since, which is no splice.
+// settle records a result, unless the file has been cleared meanwhile: it may have been written since, which is no splice.
 func (s *suspects) settle(f fid.FID, spliced bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -285,7 +285,7 @@ func (s *suspects) reattached(f fid.FID, l *layout.Layout, written bool) error {
 	return s.publish(key, r.Encode())
 }
 
-// relist enters a file into the ledger if it is spliced. The ledger may have been full at the verdict.
+// relist enters a file into the ledger if it is spliced. The ledger may have been full when that was found.
 func (s *suspects) relist(e *env.Env, f fid.FID) error {
 	if !s.present.Load() {
 		return nil

@@ -37,7 +37,7 @@ func addReplicas(mdt *wirepb.Target, replicas [][]byte) {
 	}
 }
 
-// atHome reports whether the peer is the MGS's own process or another replica.
-func (s *session) atHome() bool {
+// isLocalOrReplica reports whether the peer is the MGS's own process or another replica.
+func (s *session) isLocalOrReplica() bool {
 	return strings.HasPrefix(s.conn.Address(), rpc.PipePrefix) || s.conn.Identity().ID == auth.HomeID
 }

@@ -76,8 +76,8 @@ func (s *session) Disconnected(*rpc.Conn) {
 
 // Serve runs one request.
 func (s *session) Serve(e *env.Env, c *rpc.Call) error {
-	if asksVerdict(c) {
-		return s.m.verdict(c)
+	if isHealthRequest(c) {
+		return s.m.serveHealth(c)
 	}
 	if err := cmp.Or(s.allows(c.Header.Op), s.mayLook(c.Header.Op)); err != nil {
 		return err

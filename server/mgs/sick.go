@@ -51,7 +51,7 @@ func (s *sickness) step(state string, p peers, now time.Time) {
 	s.away = s.away || now.Sub(s.outlier) >= slowGrace
 }
 
-// reviewDiskLocked follows a report of r, and reports whether the verdict has changed.
+// reviewDiskLocked follows a report of r, and reports whether the state of its disk has changed.
 func (m *MGS) reviewDiskLocked(r *record, reason []byte) bool {
 	was := r.sickness.away
 	r.sickness.reason = bytes.Clone(reason[:min(len(reason), reasonMax)])

@@ -244,7 +244,7 @@ func (m *MGS) ask(s *session, c *rpc.Call) error {
 	}
 	m.board.asks++
 	// q's bytes are the call's, which stays until Finish.
-	q.Trusted = s.atHome()
+	q.Trusted = s.isLocalOrReplica()
 	go func(conn *rpc.Conn) {
 		ctx, cancel := context.WithTimeout(c.Context(), askTime)
 		defer cancel()

@@ -10,7 +10,7 @@ import (
 
 var errSick = errors.New("its disk hangs or is very slow")
 
-// SetAway passes on the MGS's verdict that an OST's disk is sick. The OST counts as down meanwhile, although it is connected.
+// SetAway passes on the MGS's report that an OST's disk is sick. The OST counts as down meanwhile, although it is connected.
 func (s *Set) SetAway(index layout.OSTIndex, away bool) {
 	o := s.find(index)
 	if o == nil || o.sick.Swap(away) == away {

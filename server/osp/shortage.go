@@ -87,7 +87,7 @@ func shortageOf(cands []Candidate, c *layout.Component) shortage {
 	return shortOfOSTs
 }
 
-// fill chooses and takes until every stripe of c has its object, or verdict ends the wait.
+// fill chooses and takes until every stripe of c has its object, or finalError ends the wait.
 func (s *Set) fill(ctx context.Context, a *Allocation, c *layout.Component) error {
 	a.narrow = false
 	if err := s.try(a, c); err == nil {
@@ -105,7 +105,7 @@ func (s *Set) fill(ctx context.Context, a *Allocation, c *layout.Component) erro
 		if hurry {
 			s.hurry(a, c)
 		}
-		if err = s.verdict(err, a, c, time.Since(begin)); err != nil {
+		if err = s.finalError(err, a, c, time.Since(begin)); err != nil {
 			return err
 		}
 		select {
@@ -121,9 +121,9 @@ func (s *Set) fill(ctx context.Context, a *Allocation, c *layout.Component) erro
 	}
 }
 
-// verdict returns the error that ends an allocation whose last attempt failed with err, or nil for another attempt. Only OSTs that are full are a
+// finalError returns the error that ends an allocation whose last attempt failed with err, or nil for another attempt. Only OSTs that are full are a
 // reason for NoSpace, and an explicit wish for one that is deactivated.
-func (s *Set) verdict(err error, a *Allocation, c *layout.Component, waited time.Duration) error {
+func (s *Set) finalError(err error, a *Allocation, c *layout.Component, waited time.Duration) error {
 	late := waited >= s.o.WaitLimit
 	switch {
 	case errors.Is(err, errNotReady) && late:

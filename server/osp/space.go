@@ -17,17 +17,17 @@ func (s Space) Account() space.Account {
 	return space.Account{Total: s.TotalBytes, Free: s.FreeBytes, Avail: s.AvailBytes}
 }
 
-// Account is the OST's space as it last told it, with what the trash would free there. It does not wait.
+// Account is the OST's space as it last reported it, with what the trash would free there. It does not wait.
 func (o *OSP) Account() space.Account {
-	told, _ := o.Space()
-	a := told.Account()
+	reported, _ := o.Space()
+	a := reported.Account()
 	if purgeable := o.set.o.Purgeable; purgeable != nil {
 		a.Purgeable = purgeable(o.index)
 	}
 	return a
 }
 
-// ReportSpace adds to r what q requests of the OSTs, as they have last told it. Right after a start it waits for their first replies, for
+// ReportSpace adds to r what q requests of the OSTs, as they have last reported it. Right after a start it waits for their first replies, for
 // up to firstContact or until ctx ends: df would show too little.
 func (s *Set) ReportSpace(ctx context.Context, q *wirepb.StatfsRequest, r *wirepb.StatfsReply) {
 	s.awaitFirstSpace(ctx)
@@ -52,15 +52,15 @@ func (s *Set) ReportSpace(ctx context.Context, q *wirepb.StatfsRequest, r *wirep
 }
 
 func (s *Set) awaitFirstSpace(ctx context.Context) {
-	unheard := func(o *OSP) bool { return o.space.Load() == nil && time.Since(o.entered) < firstContact }
-	if !slices.ContainsFunc(s.list(), unheard) {
+	awaited := func(o *OSP) bool { return o.space.Load() == nil && time.Since(o.entered) < firstContact }
+	if !slices.ContainsFunc(s.list(), awaited) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, firstContact)
 	defer cancel()
 	for {
 		changed := s.watch()
-		if !slices.ContainsFunc(s.list(), unheard) {
+		if !slices.ContainsFunc(s.list(), awaited) {
 			return
 		}
 		select {

@@ -70,7 +70,7 @@ func collectPolls(results <-chan *wirepb.OstPolled, count int) (list []*wirepb.O
 	return list
 }
 
-// takePoll returns nil if the OST has anything to say but figures. The MDT then asks it directly.
+// takePoll returns nil if the OST has anything to say but metrics. The MDT then asks it directly.
 func (h handler) takePoll(relay target.Relay, p *wirepb.OstPoll) (result *wirepb.OstPolled) {
 	o := h.o
 	o.t.ServeRelayed(relay, func(x *target.Export) {

@@ -101,7 +101,7 @@ func (s versions) serveSnapshot(e *env.Env, c *rpc.Call, recovering bool) (err e
 	if err := c.Decode(&m); err != nil {
 		return err
 	}
-	order, err := orderOf(&m)
+	order, err := announcementOf(&m)
 	if err != nil {
 		return err
 	}
@@ -146,9 +146,9 @@ func (s versions) noteOwners(e *env.Env, m *wirepb.SnapshotRequest) {
 	}
 }
 
-func orderOf(m *wirepb.SnapshotRequest) (undo.Order, error) {
+func announcementOf(m *wirepb.SnapshotRequest) (undo.Announcement, error) {
 	parts := [...]undo.Part{undo.Confirmed, undo.Missed, undo.Earlier}
-	o := undo.Order{Serial: m.Serial, KeepOthers: m.KeepOthers, Restored: fid.Epoch(m.Restored)}
+	o := undo.Announcement{Serial: m.Serial, KeepOthers: m.KeepOthers, Restored: fid.Epoch(m.Restored)}
 	for _, c := range m.Cuts {
 		epoch := fid.Epoch(c.Epoch)
 		if epoch == 0 || epoch > fid.MaxEpoch || uint32(c.Part) >= uint32(len(parts)) || len(o.Cuts) > int(fid.SlotList) {

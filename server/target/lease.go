@@ -12,11 +12,11 @@ func (t *Target) leaseLeft() time.Duration {
 	if !t.o.Successor {
 		return 0
 	}
-	told := t.o.EvictAfter
+	announced := t.o.EvictAfter
 	if t.o.LockTimeout != nil {
-		told = min(told, max(t.o.LockTimeout(), ldlm.DefaultLimits().LockTimeout))
+		announced = min(announced, max(t.o.LockTimeout(), ldlm.DefaultLimits().LockTimeout))
 	}
-	return max(told/2-time.Since(t.started), 0)
+	return max(announced/2-time.Since(t.started), 0)
 }
 
 // unaware reports whether the client may still take the previous start for the target.

@@ -192,7 +192,7 @@ type cluster struct {
 
 	turn *semaphore.Weighted // of weight 1: who has it may gather
 
-	verdict atomic.Pointer[leaderHealth] // see fetchLeaderHealth
+	leaderHealth atomic.Pointer[leaderHealth] // see fetchLeaderHealth
 
 	mu      sync.Mutex
 	all     map[string]*neighbour // replaced one by one, never changed; guarded by mu
@@ -260,7 +260,7 @@ func (c *cluster) gather(ctx context.Context, age time.Duration, watched bool) {
 	c.forgetGoneLocked()
 	c.forgetReplacedLocked()
 	c.demoteDeposedLocked()
-	c.forgetUnheardLocked(c.asked)
+	c.forgetSilentLocked(c.asked)
 }
 
 // forbidden is the MGS's refusal to let this process look at others, nil without one.

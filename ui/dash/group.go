@@ -158,9 +158,9 @@ func (c *cluster) demoteDeposedLocked() {
 	}
 }
 
-// forgetUnheardLocked drops the silent clients that the new MGS has not heard since the lead moved. Their good-bye may have gone to the old MGS, so they
+// forgetSilentLocked drops the silent clients that the new MGS has not heard since the lead moved. Their good-bye may have gone to the old MGS, so they
 // are not to be blamed. One that has died is named by the targets that evict it.
-func (c *cluster) forgetUnheardLocked(now time.Time) {
+func (c *cluster) forgetSilentLocked(now time.Time) {
 	for name, n := range c.all {
 		if !n.Home || name == c.leader {
 			continue
@@ -186,8 +186,8 @@ func (s *Server) connects() uint64 {
 }
 
 // awaitReport waits until the next report is due. A process reports early after a new connection, and a replica when the lead has moved,
-// since a new MGS knows no process and could not name one that falls silent. told and connects are from before the last report.
-func (s *Server) awaitReport(ctx context.Context, told *Self, connects uint64, wait time.Duration) error {
+// since a new MGS knows no process and could not name one that falls silent. reported and connects are from before the last report.
+func (s *Server) awaitReport(ctx context.Context, reported *Self, connects uint64, wait time.Duration) error {
 	for ; wait > tellAgain; wait -= tellAgain {
 		if !cadence.Await(ctx, tellAgain) {
 			return ctx.Err()
@@ -195,10 +195,10 @@ func (s *Server) awaitReport(ctx context.Context, told *Self, connects uint64, w
 		if s.connects() != connects {
 			return nil
 		}
-		if told.Group == nil {
+		if reported.Group == nil {
 			continue
 		}
-		if now := s.feed.self(); now.Home != told.Home || now.Group == nil || now.Group.ElectionCount != told.Group.ElectionCount {
+		if now := s.feed.self(); now.Home != reported.Home || now.Group == nil || now.Group.ElectionCount != reported.Group.ElectionCount {
 			return nil
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 // health checks the file system as this process knows it.
 func (f *feed) health(now time.Time) health.Report {
-	if v := f.cluster.currentVerdict(now); v != nil && f.cluster.denied() {
+	if v := f.cluster.currentLeaderHealth(now); v != nil && f.cluster.denied() {
 		return *v
 	}
 	o := f.overview(now)

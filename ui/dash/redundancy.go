@@ -31,7 +31,7 @@ func (f *feed) addRedundancy(o *overview, now time.Time) {
 			}
 		}
 	}
-	if v := f.cluster.currentVerdict(now); copies == nil && v != nil && v.Redundancy != nil {
+	if v := f.cluster.currentLeaderHealth(now); copies == nil && v != nil && v.Redundancy != nil {
 		copies = &v.Redundancy.Copies
 	}
 	o.cluster.SetCopies(copies, group)

@@ -15,19 +15,19 @@ func TestClientThatLeftBeforeTheLeadMovedIsNotBlamed(t *testing.T) {
 	c.all["old"] = &neighbour{said: began, report: report{Home: true}}
 	c.all["left"] = &neighbour{said: began, report: client}
 	c.all["killed"] = &neighbour{said: began, gone: true, report: client}
-	c.forgetUnheardLocked(began)
+	c.forgetSilentLocked(began)
 
 	moved := began.Add(time.Second)
 	delete(c.all, "old")
 	c.all["new"] = &neighbour{said: moved, report: report{Home: true}}
-	c.forgetUnheardLocked(moved)
+	c.forgetSilentLocked(moved)
 	if c.all["left"] == nil {
 		t.Error("a client is forgotten before it could report to the new MGS")
 	}
 
 	c.all["cut off"] = &neighbour{said: moved.Add(time.Second), heard: moved.Add(time.Second), report: client}
 	c.all["early"] = &neighbour{said: began, heard: moved.Add(time.Second), report: client} // It told the new MGS before the move was noticed.
-	c.forgetUnheardLocked(moved.Add(2 * maxSilence))
+	c.forgetSilentLocked(moved.Add(2 * maxSilence))
 	want := []string{"cut off", "early", "killed", "new"}
 	if got := slices.Sorted(maps.Keys(c.all)); !slices.Equal(got, want) {
 		t.Errorf("the processes are %v, want %v", got, want)

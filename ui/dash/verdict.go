@@ -69,23 +69,23 @@ func (v *Verdicts) counted(metrics http.Handler) echo.HandlerFunc {
 // leaderHealth is the leader's health report as a client has got it.
 type leaderHealth struct {
 	health.Report
-	heardAt time.Time
+	fetchedAt time.Time
 }
 
 // fetchLeaderHealth gets the leader's health report. An MGS of release 0.2.0 has none.
 func (c *cluster) fetchLeaderHealth(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
 	defer cancel()
-	v := &leaderHealth{heardAt: time.Now()}
+	v := &leaderHealth{fetchedAt: time.Now()}
 	if packed, err := c.link.Ask(ctx, "", nil); err != nil || unpack(packed, &v.Report) != nil {
 		v = nil
 	}
-	c.verdict.Store(v)
+	c.leaderHealth.Store(v)
 }
 
-// currentVerdict is nil unless fetchLeaderHealth has succeeded lately.
-func (c *cluster) currentVerdict(now time.Time) *health.Report {
-	if v := c.verdict.Load(); v != nil && now.Sub(v.heardAt) < historyEvery+viewTimeout {
+// currentLeaderHealth is nil unless fetchLeaderHealth has succeeded lately.
+func (c *cluster) currentLeaderHealth(now time.Time) *health.Report {
+	if v := c.leaderHealth.Load(); v != nil && now.Sub(v.fetchedAt) < historyEvery+viewTimeout {
 		return &v.Report
 	}
 	return nil

@@ -225,15 +225,15 @@ func countDomains(path, pool string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	domains, untold := map[uint32]bool{}, 0
+	domains, withoutDomain := map[uint32]bool{}, 0
 	for _, t := range info.Targets {
 		switch {
 		case t.Kind != virtual.KindOST, t.State == virtual.Deactivated, pool != "" && !slices.Contains(members, layout.OSTIndex(t.Index)):
 		case t.Domain == 0:
-			untold++
+			withoutDomain++
 		default:
 			domains[t.Domain] = true
 		}
 	}
-	return len(domains) + untold, nil
+	return len(domains) + withoutDomain, nil
 }

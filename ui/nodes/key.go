@@ -60,14 +60,14 @@ func (k *keyCommand) run(c *cobra.Command, verb string) error {
 
 // ask sends the request. With --wait it asks until no node is behind, and tells each new obstacle.
 func (k *keyCommand) ask(c *cobra.Command, verb string) (auth.Outcome, error) {
-	for told := ""; ; {
+	for printed := ""; ; {
 		out, err := k.home.order(c.Context(), auth.Order{Verb: verb, Force: k.force})
 		if !k.wait || status.Of(err) != status.Again {
 			return out, err
 		}
-		if err.Error() != told {
-			told = err.Error()
-			fmt.Fprintln(c.ErrOrStderr(), "waiting:", phrase.Printable(told))
+		if err.Error() != printed {
+			printed = err.Error()
+			fmt.Fprintln(c.ErrOrStderr(), "waiting:", phrase.Printable(printed))
 		}
 		select {
 		case <-time.After(askAgain):

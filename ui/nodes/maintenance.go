@@ -126,7 +126,7 @@ func (m *maintainer) leave(c *cobra.Command) error {
 // ask sends the request with a verb. With --wait it asks until there is no obstacle, and tells each new one. A change of leader is one.
 func (m *maintainer) ask(c *cobra.Command, verb maintenance.Verb) (maintenance.Verdict, error) {
 	m.request.Verb = verb
-	for told := ""; ; {
+	for printed := ""; ; {
 		r, err := m.home.manage(c.Context(), manage.Request{Verb: manage.Maintain, Maintenance: m.request})
 		obstacles := r.Verdict.Obstacles
 		if status.Of(err) == status.Again {
@@ -136,8 +136,8 @@ func (m *maintainer) ask(c *cobra.Command, verb maintenance.Verb) (maintenance.V
 			return r.Verdict, err
 		}
 		text := phrase.Printable(strings.Join(obstacles, "; "))
-		if withoutCounts := strings.Join(strings.FieldsFunc(text, unicode.IsDigit), ""); withoutCounts != told {
-			told = withoutCounts
+		if withoutCounts := strings.Join(strings.FieldsFunc(text, unicode.IsDigit), ""); withoutCounts != printed {
+			printed = withoutCounts
 			fmt.Fprintln(c.ErrOrStderr(), "waiting:", text)
 		}
 		select {

@@ -220,9 +220,9 @@ func (l *Ledger) begin(o *Observation, f *admin.Finding, destinations []string) 
 		*open = Addressed{Message: m}
 	}
 	m.Severity = open.Severity // Alertmanager pairs a beginning and an end only if their severities are equal.
-	untold := slices.DeleteFunc(slices.Clone(destinations), func(name string) bool { return slices.Contains(open.To, name) })
-	open.To = append(open.To, untold...)
-	return Addressed{m, untold}
+	unnotified := slices.DeleteFunc(slices.Clone(destinations), func(name string) bool { return slices.Contains(open.To, name) })
+	open.To = append(open.To, unnotified...)
+	return Addressed{m, unnotified}
 }
 
 // end closes the alerts whose findings have been gone for endAfter, and returns their messages.

@@ -124,7 +124,7 @@ func (c *Cache) Close(ctx context.Context) error {
 	c.mu.Lock()
 	c.demandLocked(c.log.last)
 	err := c.waitLocked(ctx, func() bool { return c.log.len() == 0 && c.leaving == 0 })
-	if err != nil || c.losses.untold {
+	if err != nil || c.losses.unreported {
 		err = fmt.Errorf("writeback: deferred changes are not stored: %w", cmp.Or(err, error(status.IO)))
 	}
 	c.cancel()

@@ -92,8 +92,8 @@ func (c *Cache) tell(f fid.FID, at entry) (t client.Told, isHeld bool) {
 	n := c.tree.inodes[f.Ino()]
 	if n != nil && n.state == held && n.attr.Nlink > 0 && c.o.Locks.Usable() {
 		t = client.Told{Attr: true, Entry: n.lookedUp && n.at == at}
-		n.toldAttr = true
-		n.toldName = n.toldName || t.Entry
+		n.kernelHasAttr = true
+		n.kernelHasName = n.kernelHasName || t.Entry
 	}
 	return t, n != nil
 }
@@ -180,7 +180,7 @@ func (c Client) Statfs(ctx context.Context, f fid.FID) (client.Statfs, error) {
 		handover.WillWait(ctx)
 		limited, cancel := context.WithTimeout(ctx, statfsPatience)
 		defer cancel()
-		_ = c.Cache.Flush(limited) // Without the changes the figures are only older.
+		_ = c.Cache.Flush(limited) // Without the changes the numbers are only older.
 	}
 	return c.Client.Statfs(ctx, f)
 }

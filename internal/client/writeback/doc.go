@@ -21,10 +21,10 @@
 // So the loss of the log is the loss of a suffix.
 //
 // Invariant: nothing that package client caches of a held inode answers a lookup or a stat. When a release ends the inode is clean, the
-// kernel has forgotten what it was told of it, and the MDT knows its opens.
+// kernel has forgotten what it has cached of it, and the MDT knows its opens.
 //
-// Invariant: the MDT has an allowance for every change in the log. A recall ends the terms here, those on their way included, before it sends the
-// log. The MDT ends the allowances at its reply, unless it has granted another since it sent the recall.
+// Invariant: the MDT has a reservation for every change in the log. A recall ends the terms here, those on their way included, before it sends the
+// log. The MDT ends the reservations at its reply, unless it has granted another since it sent the recall.
 //
 // Invariant: under Options.UntilClose a call returns before the MDT has its change only if a close is to follow that waits for it. Access
 // times, and the opens and closes that statistics and the changelog count, are sent later, as without this package.

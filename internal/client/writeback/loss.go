@@ -28,12 +28,12 @@ type losses struct {
 	epoch atomic.Uint64
 	// count is how often changes were lost with it.
 	count int
-	// last is the newest error. untold says that no change and no fsync of a directory has failed with it.
-	last   error
-	untold bool
-	files  map[uint64]*lostFile
-	names  map[entry]*lostFile
-	dirs   map[uint64]error
+	// last is the newest error. unreported says that no change and no fsync of a directory has failed with it.
+	last       error
+	unreported bool
+	files      map[uint64]*lostFile
+	names      map[entry]*lostFile
+	dirs       map[uint64]error
 }
 
 // note records a loss for the inode's next call, and for the fsync of each directory above it, up to the first that is not held.
@@ -80,7 +80,7 @@ func (l *losses) ofName(at entry) error {
 func (l *losses) ofDir(f fid.FID) error {
 	err := l.dirs[f.Ino()]
 	delete(l.dirs, f.Ino())
-	l.untold = l.untold && err == nil
+	l.unreported = l.unreported && err == nil
 	return err
 }
 
@@ -97,7 +97,7 @@ func (c *Cache) loseLocked(cause error, stored uint64) {
 		c.losses.last = err
 		if unreported {
 			c.losses.count++
-			c.losses.untold = true
+			c.losses.unreported = true
 		}
 		c.o.Client.NoteLoss()
 		c.o.Log.Error("deferred changes are lost", "changes", c.log.len(), "first", c.tree.path(first), "last", c.tree.path(last), "err", cause)

@@ -61,7 +61,7 @@ func (c *Cache) dropNamesLocked(leaving []*inode) {
 	}
 	byDir := map[uint64][]*inode{}
 	for _, n := range leaving {
-		if n.toldName && n.renamedFrom == nil {
+		if n.kernelHasName && n.renamedFrom == nil {
 			byDir[n.at.dir] = append(byDir[n.at.dir], n)
 		}
 	}
@@ -75,7 +75,7 @@ func (c *Cache) dropNamesLocked(leaving []*inode) {
 		dropped := c.o.Client.TryDropNames(fid.FromIno(dir), names, children)
 		c.mu.Lock()
 		for _, n := range inodes {
-			n.toldName = !dropped
+			n.kernelHasName = !dropped
 		}
 	}
 }
@@ -97,20 +97,20 @@ func (c *Cache) endReleaseLocked(n *inode) {
 	}
 }
 
-// takeBackLocked makes the kernel forget what it was told of n. It gives the mutex up meanwhile, and leaves the marks: a second caller must not
+// takeBackLocked makes the kernel forget what it has cached of n. It gives the mutex up meanwhile, and leaves the marks: a second caller must not
 // find the work done before it is.
 func (c *Cache) takeBackLocked(n *inode) {
 	f, at, former := n.attr.FID, n.at, n.renamedFrom
-	told := client.Told{Entry: n.toldName, Attr: n.toldAttr}
-	if !told.Entry && !told.Attr {
+	cached := client.Told{Entry: n.kernelHasName, Attr: n.kernelHasAttr}
+	if !cached.Entry && !cached.Attr {
 		return
 	}
 	c.mu.Unlock()
 	defer c.mu.Lock()
 	if former != nil { // First, since the kernel may move it to the new name meanwhile.
-		c.o.Client.TakeBack(f, former.forClient(), told)
+		c.o.Client.TakeBack(f, former.forClient(), cached)
 	}
-	c.o.Client.TakeBack(f, at.forClient(), told)
+	c.o.Client.TakeBack(f, at.forClient(), cached)
 }
 
 // Silent implements client.Deferrer.
@@ -159,10 +159,10 @@ func (c *Cache) release(ctx context.Context, beforeChange bool, f fid.FID, names
 	if err := c.callWaitsLocked(ctx, func() bool { return c.log.acked >= last && gone() }); err != nil {
 		return err
 	}
-	hasNewLoss := l.untold || l.count != lost
+	hasNewLoss := l.unreported || l.count != lost
 	isLost := func(at entry) bool { return l.names[at] != nil }
 	if beforeChange && (hasNewLoss || slices.ContainsFunc(names, isLost)) {
-		l.untold = false
+		l.unreported = false
 		return l.last
 	}
 	return nil

@@ -31,7 +31,7 @@ func (c *Cache) ExportLosses() (state takeover.Losses) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := &c.losses
-	if l.untold {
+	if l.unreported {
 		state.Untold = takeover.FailureOf(l.last)
 	}
 	for _, f := range l.files {
@@ -53,7 +53,7 @@ func (c *Cache) InheritLosses(state takeover.Losses) {
 	defer c.mu.Unlock()
 	l := &c.losses
 	l.last = state.Untold.Err()
-	l.untold = l.last != nil
+	l.unreported = l.last != nil
 	l.files = map[uint64]*lostFile{}
 	l.names = map[entry]*lostFile{}
 	l.dirs = map[uint64]error{}

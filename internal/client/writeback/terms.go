@@ -57,7 +57,7 @@ type rights struct {
 	making map[uint64]bool
 	// leased has those with exclusive leases, until their recall. One that was released for another reason may still have held files.
 	leased map[uint64]bool
-	// terms keeps those of earlier epochs while the log may rely on their allowances.
+	// terms keeps those of earlier epochs while the log may rely on their reservations.
 	terms map[termsKey]*terms
 	// epoch grows when all terms end, evictions when the sequences do.
 	epoch, evictions uint64

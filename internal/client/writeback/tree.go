@@ -14,7 +14,7 @@ type state uint8
 
 const (
 	held state = iota
-	// flushing: no change is deferred any more, and the kernel is told nothing.
+	// flushing: no change is deferred any more, and the kernel may cache nothing new.
 	flushing
 	// opening: the inode is clean, and package client may cache it. Its opens are being sent.
 	opening
@@ -61,9 +61,9 @@ type inode struct {
 	// lost is why the MDT may not have it as it is here.
 	lost  error
 	state state
-	// toldName and toldAttr say what the kernel may have cached. A name is told only once it was looked up: most new ones are never used again,
+	// kernelHasName and kernelHasAttr say what the kernel may have cached. A name is cached only once it was looked up: most new ones are never used again,
 	// and to take one back costs more than a deferred create. Under Options.UntilClose the create counts as a lookup.
-	toldName, toldAttr, lookedUp bool
+	kernelHasName, kernelHasAttr, lookedUp bool
 }
 
 func (n *inode) ino() uint64 { return n.attr.FID.Ino() }

@@ -53,7 +53,7 @@ func (c Client) TellXattr(ctx context.Context, who *mdc.Caller, f fid.FID, name 
 				return cmp.Or(c.Cache.flushLocked(ctx, n.changed), errNotDeferred)
 			}
 			if keep = n.state == held && c.Cache.o.Locks.Usable(); keep {
-				n.toldAttr = true
+				n.kernelHasAttr = true
 			}
 			i := n.findXattr(name)
 			if i < 0 {

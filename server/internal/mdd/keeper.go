@@ -60,7 +60,7 @@ func (r *Retention) completeRetirement(list *history.List, of *retirement) {
 	objects := n.Layout
 	n.Layout = nil
 	t.SetLayout(n, objects)          // The index and the heal queue do not know the keeper yet.
-	if layout.IsUnsettled(objects) { // Any doubt about the copies was noted under the file's FID.
+	if layout.IsUnsettled(objects) { // Any need to verify the copies was noted under the file's FID.
 		t.SetHealEntry(n.FID, record.HealCompare)
 	}
 	r.keep(list, n)

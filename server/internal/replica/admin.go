@@ -66,10 +66,10 @@ func (g *Group) handOver(ctx context.Context, t *ServingTerm, pick func() member
 	defer cancel()
 	var to member
 	var disk membership.DiskState
-	heard := false
+	inContact := false
 	err := t.n.await(limited, func() bool {
 		to = pick()
-		heard = t.n.hearsLocked(to)
+		inContact = t.n.hearsLocked(to)
 		disk = t.n.reportLocked(to.ID).Disk
 		wouldYield := t.n.reportLocked(to.ID).yieldsTo(t.n.reportLocked(t.n.id))
 		return to.Voter && !wouldYield && t.n.soundLocked(to) && t.n.lagLocked(to.ID) <= promoteLag
@@ -78,7 +78,7 @@ func (g *Group) handOver(ctx context.Context, t *ServingTerm, pick func() member
 	case err == nil:
 	case to.ID == 0:
 		return status.Errorf(status.Busy, "no other replica is ready to lead: see lctl replica_status")
-	case !heard:
+	case !inContact:
 		return status.Errorf(status.Busy, "the replica %s is down: start it first", to.Name)
 	case disk != "":
 		return status.Errorf(status.Busy, "the disk of the replica %s is %s: see lctl replica_status", to.Name, disk)

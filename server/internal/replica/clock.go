@@ -49,7 +49,7 @@ func (n *node) clockLocked(id memberID) int64 {
 		return time.Now().Add(n.o.skew()).UnixNano()
 	}
 	if p := n.peers[id]; p != nil && p.report.ClockNs != 0 {
-		return p.report.ClockNs + int64(n.o.Uptime()-p.heard)
+		return p.report.ClockNs + int64(n.o.Uptime()-p.lastContact)
 	}
 	return 0
 }

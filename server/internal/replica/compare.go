@@ -60,7 +60,7 @@ func isEmpty(r boltdev.Records) bool {
 	return r.Each(func(string, []byte, []byte) error { return io.EOF }) == nil
 }
 
-// settle orders the rebuilds that differences call for.
+// settle requests the rebuilds that differences call for.
 func (t *ServingTerm) settle(ctx context.Context, s *state, differs map[memberID]string) error {
 	for _, difference := range differs {
 		if s.majority(func(m member) bool { return differs[m.ID] == difference }) {
@@ -79,7 +79,7 @@ func (t *ServingTerm) settle(ctx context.Context, s *state, differs map[memberID
 
 // compareWith describes the first record in which a member differs from a slice, and returns "" if there is none.
 func (t *ServingTerm) compareWith(ctx context.Context, m member, own boltdev.Slice) (string, error) {
-	c, done, err := t.n.dialHeard(ctx, m)
+	c, done, err := t.n.dialWatched(ctx, m)
 	if err != nil {
 		return "", err
 	}

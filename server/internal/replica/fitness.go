@@ -23,7 +23,7 @@ func (n *node) handicapLocked(m member) membership.Handicap {
 	return n.reportLocked(m.ID).handicap()
 }
 
-// yieldsTo reports whether a leader's disk is sick, and another's is not. Disks that stall together get their verdicts
+// yieldsTo reports whether a leader's disk is sick, and another's is not. Disks that stall together are classified
 // at slightly different times, so the flushes must differ too.
 func (r report) yieldsTo(other report) bool {
 	sick := r.Disk == membership.DiskHung || (r.Disk == membership.DiskSlow && r.Flush >= quickFlush)
@@ -35,7 +35,7 @@ func (r report) diskHandicap() membership.Handicap {
 	return report{Disk: r.Disk, Full: r.Full}.handicap()
 }
 
-// diskLocked is the watchdog's verdict, and what the log's own writes add to it.
+// diskLocked is the watchdog's result, and what the log's own writes add to it.
 func (n *node) diskLocked() (state membership.DiskState, flush time.Duration) {
 	var disk watchdog.Status
 	if w := n.watchdog.Load(); w != nil {

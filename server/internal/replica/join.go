@@ -78,7 +78,7 @@ func (g *Group) formerMDT() (string, error) {
 	return dev.Label().UUID, nil
 }
 
-// requestJoin sends an application to each address, until one has a verdict, and begins the log of the new member.
+// requestJoin sends an application to each address, until one accepts or refuses it, and begins the log of the new member.
 func (g *Group) requestJoin(ctx context.Context, a application, addresses []string) (err error) {
 	a.Addresses = g.o.Addresses
 	err = errors.New("no other replica is known: give one with --mgs")

@@ -76,7 +76,7 @@ func (g *Group) activate(prepare func() error) error {
 	return ErrDiskHangs
 }
 
-// DiskHangs reports the watchdog's verdict. It is false for an MDS alone.
+// DiskHangs reports the watchdog's result. It is false for an MDS alone.
 func (g *Group) DiskHangs() bool {
 	w := g.watchdog.Load()
 	return w != nil && w.Status().Hangs

@@ -66,18 +66,18 @@ type node struct {
 	probing bool               // see sendLocked; guarded by mu
 	changed chan struct{}      // closed and replaced when entries are applied, the leader changes, and at each tick; guarded by mu
 
-	storage   storage                   // guarded by mu
-	vetted    bool                      // see vetLocked; guarded by mu
-	witnessed map[memberID]progress     // guarded by mu
-	absences  map[memberID]heardAbsence // guarded by mu
-	rejoined  string                    // why the replica has given up its last number; guarded by mu
+	storage   storage                      // guarded by mu
+	vetted    bool                         // see vetLocked; guarded by mu
+	witnessed map[memberID]progress        // guarded by mu
+	absences  map[memberID]reportedAbsence // guarded by mu
+	rejoined  string                       // why the replica has given up its last number; guarded by mu
 }
 
 // newNode takes over the log. vetted says that the log is new, so that no witness can know more of it. Close the node.
 func newNode(host nodeHost, id identity, log *raftlog.Log, vetted bool) (*node, error) {
 	n := &node{nodeHost: host, id: id.ID, group: id.Group, log: log, term: log.HardState().GetTerm(),
 		start: progress{Incarnation: rand.Uint64(), Position: log.Position()}, started: host.o.Uptime(), vetted: vetted,
-		peers: map[memberID]*peer{}, witnessed: loadWitnessed(log), absences: map[memberID]heardAbsence{},
+		peers: map[memberID]*peer{}, witnessed: loadWitnessed(log), absences: map[memberID]reportedAbsence{},
 		wakeDisk: make(chan struct{}, 1), changed: make(chan struct{})}
 	n.storage = storage{Log: log, state: &n.state, wanted: make(chan uint64, 1)}
 	var err error
@@ -282,7 +282,8 @@ func (n *node) commit(ctx context.Context, l *leadership, propose func() error) 
 		err = errNotLeader
 		n.step(func() {
 			if n.leading == l {
-				index, err = n.last+1, propose()
+				index = n.last + 1
+				err = propose()
 			}
 		})
 		if !errors.Is(err, raft.ErrProposalDropped) {

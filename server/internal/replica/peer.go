@@ -22,13 +22,13 @@ type peer struct {
 	control, data stream
 	end           context.CancelFunc
 
-	addresses []string // the one that answered last is first; guarded by node.mu
-	claimed   []string // by the peer itself, nil before it has connected; guarded by node.mu
-	report    report   // guarded by node.mu
-	heard     bootTime // guarded by node.mu
-	bothWays  bootTime // when it was last heard while it could be reached too; guarded by node.mu
-	from      *conn    // on which its reports come, nil without; guarded by node.mu
-	hungUp    bool     // that connection was closed by the peer's host; guarded by node.mu
+	addresses   []string // the one that answered last is first; guarded by node.mu
+	claimed     []string // by the peer itself, nil before it has connected; guarded by node.mu
+	report      report   // guarded by node.mu
+	lastContact bootTime // guarded by node.mu
+	bothWays    bootTime // when it was last heard while it could be reached too; guarded by node.mu
+	from        *conn    // on which its reports come, nil without; guarded by node.mu
+	hungUp      bool     // that connection was closed by the peer's host; guarded by node.mu
 
 	incarnation uint64 // whose streams count; guarded by node.mu
 	tried       bool   // the first attempt to connect has ended; guarded by node.mu
@@ -333,11 +333,11 @@ func (n *node) readStream(c *conn, p *peer, incarnation uint64) error {
 			}
 			n.step(func() {
 				p.report = r
-				p.heard = n.o.Uptime()
+				p.lastContact = n.o.Uptime()
 				p.from = c
 				p.hungUp = false
 				if p.control.up.Load() {
-					p.bothWays = p.heard
+					p.bothWays = p.lastContact
 				}
 				if r.Position > n.witnessed[p.id].Position {
 					n.witnessed[p.id] = progress{incarnation, r.Position}

@@ -66,14 +66,14 @@ func (c *conn) fetchSlice(q sliceRequest) (r sliceReply, err error) {
 	return r, err
 }
 
-// dialHeard is dial for a long exchange, whose connection is cut when the peer falls silent. Call done at the end.
-func (n *node) dialHeard(ctx context.Context, m member) (c *conn, done func(), err error) {
+// dialWatched is dial for a long exchange, whose connection is cut when the peer falls silent. Call done at the end.
+func (n *node) dialWatched(ctx context.Context, m member) (c *conn, done func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
 		_ = n.await(ctx, func() bool { // Any end of the wait ends the exchange.
 			p := n.peers[m.ID]
-			return p == nil || n.o.Uptime()-p.heard > silentTicks*n.o.tick
+			return p == nil || n.o.Uptime()-p.lastContact > silentTicks*n.o.tick
 		})
 	}()
 	if c, err = n.dial(ctx, m.ID); err != nil {
@@ -132,13 +132,13 @@ func (t *tables) rebuild(ctx context.Context, n *node, from member, id identity)
 
 // receiveSlices copies all tables, as of a transno or later. While clients work it rests for as long as it has worked.
 func (t *tables) receiveSlices(ctx context.Context, n *node, from member, r *boltdev.Receiver, least store.Transno) error {
-	c, done, err := n.dialHeard(ctx, from)
+	c, done, err := n.dialWatched(ctx, from)
 	if err != nil {
 		return err
 	}
 	defer done()
 	var busy time.Time
-	names, seen, told := t.o.tableNames(), least, time.Now()
+	names, seen, lastProgress := t.o.tableNames(), least, time.Now()
 	for i, key := 0, []byte(nil); i < len(names); {
 		began := time.Now()
 		s, err := c.fetchSlice(sliceRequest{Slice: boltdev.Slice{Table: names[i], From: key, Transno: least}})
@@ -156,8 +156,8 @@ func (t *tables) receiveSlices(ctx context.Context, n *node, from member, r *bol
 			t.own.CopiedBytes = r.Bytes()
 			t.own.CopyBytes = all
 		})
-		if time.Since(told) > progressEvery {
-			told = time.Now()
+		if time.Since(lastProgress) > progressEvery {
+			lastProgress = time.Now()
 			t.o.Log.Info(fmt.Sprintf("catching up: %d %% copied", 100*r.Bytes()/all), "bytes", r.Bytes(), "of_about", all)
 		}
 		if now := n.view().Transno; now != seen {

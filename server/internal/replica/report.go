@@ -88,7 +88,7 @@ func (n *node) hearsLocked(m member) bool {
 
 // reportsLocked reports whether a peer's reports arrive.
 func (n *node) reportsLocked(p *peer) bool {
-	return p.from != nil && n.o.Uptime()-p.heard < electionTicks*n.o.tick
+	return p.from != nil && n.o.Uptime()-p.lastContact < electionTicks*n.o.tick
 }
 
 // isReconnectingLocked is membership.Replica.Reconnecting.

@@ -42,8 +42,8 @@ func (r *surveyReply) takesPart() bool {
 	return !r.unknown && r.Status.Absence.Kind == "" && !r.Status.Removed
 }
 
-// heardAbsence is what a replica that stands by has said, and when.
-type heardAbsence struct {
+// reportedAbsence is what a replica that stands by has said, and when.
+type reportedAbsence struct {
 	membership.Absence
 	at bootTime
 }
@@ -52,7 +52,7 @@ func (g *Group) serveSurvey(_ context.Context, q surveyRequest) (r surveyReply, 
 	if n := g.node.Load(); n != nil && q.Absence.Kind != "" {
 		n.step(func() {
 			if m := n.state.named(q.Name); m.ID != 0 {
-				n.absences[m.ID] = heardAbsence{q.Absence, n.o.Uptime()}
+				n.absences[m.ID] = reportedAbsence{q.Absence, n.o.Uptime()}
 			}
 		})
 	}

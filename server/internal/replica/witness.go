@@ -73,7 +73,7 @@ func (n *node) checkUnique(q *request) error {
 	err := n.await(context.Background(), func() bool {
 		p := n.peers[q.From]
 		rival = p != nil && p.incarnation != q.Incarnation && n.reportsLocked(p)
-		return !rival || p.heard > asked+overlapTicks*n.o.tick
+		return !rival || p.lastContact > asked+overlapTicks*n.o.tick
 	})
 	if err == nil && rival {
 		return errDuplicate

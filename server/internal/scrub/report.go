@@ -68,17 +68,17 @@ func (s *Scrubber) Integrity() *wirepb.Integrity {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.ScrubOverdue = s.state.overdue(time.Now(), s.interval())
-	var told map[string]bool
+	var reported map[string]bool
 	for i := range ranges[:min(len(ranges), MaxNews)] {
 		text := ranges[i].Error()
-		if !s.told[text] {
+		if !s.reported[text] {
 			add(fid.FID{}, text)
 		}
-		if told == nil {
-			told = make(map[string]bool)
+		if reported == nil {
+			reported = make(map[string]bool)
 		}
-		told[text] = true
+		reported[text] = true
 	}
-	s.told = told
+	s.reported = reported
 	return r
 }

@@ -63,16 +63,16 @@ type Scrubber struct {
 
 	rechecked recheckMark // guarded by turn
 
-	mu     sync.Mutex
-	state  state           // guarded by mu
-	resets int             // counts the passes that were begun anew, which makes the result of a step under way void; guarded by mu
-	saved  time.Time       // guarded by mu
-	err    error           // of the last step; guarded by mu
-	busy   bool            // guarded by mu
-	told   map[string]bool // the damage of the database that News has returned; guarded by mu
+	mu       sync.Mutex
+	state    state           // guarded by mu
+	resets   int             // counts the passes that were begun anew, which makes the result of a step under way void; guarded by mu
+	saved    time.Time       // guarded by mu
+	err      error           // of the last step; guarded by mu
+	busy     bool            // guarded by mu
+	reported map[string]bool // the damage of the database that News has returned; guarded by mu
 }
 
-// New reads the scrubber's state. A target that has doubtful or unchecksummed data says so with a method Urgent, and gets a pass at once.
+// New reads the scrubber's state. A target that has unverified or unchecksummed data says so with a method Urgent, and gets a pass at once.
 func New(o Options) (*Scrubber, error) {
 	s := &Scrubber{o: o, sources: []Source{o.Database, o.Target}, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1)}
 	s.intervalSec.Store(int64(defaultInterval / time.Second))

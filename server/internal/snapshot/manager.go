@@ -155,8 +155,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 	return ctx.Err()
 }
 
-// Obey carries out an order, and returns the status afterwards.
-func (m *Manager) Obey(ctx context.Context, o snapshots.Order) (snapshots.Status, error) {
+// Execute carries out a command, and returns the status afterwards.
+func (m *Manager) Execute(ctx context.Context, o snapshots.Order) (snapshots.Status, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(m.life, cancel)()

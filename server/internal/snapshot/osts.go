@@ -315,7 +315,7 @@ func (s *osts) tell(ctx context.Context, o *osp.OSP, wait time.Duration) error {
 	return s.send(ctx, o, wait, s.request(now, o.Index()))
 }
 
-// refresh asks the OSTs that are up for their space. One that is slow keeps its last figures.
+// refresh asks the OSTs that are up for their space. One that is slow keeps its last metrics.
 func (s *osts) refresh(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, o := range s.o.OSTs.OSTs() {

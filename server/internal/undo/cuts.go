@@ -21,11 +21,11 @@ type Part byte
 
 // The parts.
 const (
-	// Confirmed: the OST has made the cut. An Order says so of every cut that the OST has heard of.
+	// Confirmed: the OST has made the cut. An Announcement says so of every cut that the OST has heard of.
 	Confirmed Part = iota
 	// Missed: it was absent.
 	Missed
-	// lost: an Order has a Confirmed cut that the OST does not remember, or a Missed one below an epoch that it knows.
+	// lost: an Announcement has a Confirmed cut that the OST does not remember, or a Missed one below an epoch that it knows.
 	lost
 	// Earlier: the snapshot is older than the OST. The OST stores that as Confirmed.
 	Earlier
@@ -107,7 +107,7 @@ func (st *state) clone() *state {
 	}
 }
 
-// hasDropped reports whether the OST has been told that a snapshot is destroyed. The order that has brought its highest epoch has listed
+// hasDropped reports whether the OST has been told that a snapshot is destroyed. The announcement that has brought its highest epoch has listed
 // every snapshot that existed, of lower epochs and from before the OST joined. So the OST lacks one of those only for that reason, or through damage.
 func (st *state) hasDropped(c Cut) bool {
 	wouldKnow := c.Epoch <= st.highest || (c.Part == Earlier && st.highest > 0)
@@ -141,20 +141,20 @@ func (st *state) isSound(id fid.ObjectID, c *Cut, h *header) bool {
 	if c.Part == lost {
 		return vouchedAfter(c.Transno)
 	}
-	precedesCut := h.trust == trustOwn && h.transno <= c.Transno && !c.doubts(id)
+	precedesCut := h.trust == trustOwn && h.transno <= c.Transno && !c.isUnsure(id)
 	return h.trust == trustVouched || precedesCut
 }
 
-func (c *Cut) doubts(id fid.ObjectID) bool {
+func (c *Cut) isUnsure(id fid.ObjectID) bool {
 	_, unsure := slices.BinarySearch(c.Unsure, id.ID)
 	return unsure
 }
 
 func (s *Store) replaceLocked(next *state) { close(s.state.Swap(next).replaced) }
 
-// Order is the MDT's list of snapshots.
-type Order struct {
-	// Serial rises with each new list. An older order is refused.
+// Announcement is the MDT's list of snapshots.
+type Announcement struct {
+	// Serial rises with each new list. An older announcement is refused.
 	Serial uint64
 	// Cuts are in order of epoch. The transno counts for those that are Missed.
 	Cuts []Cut
@@ -164,8 +164,8 @@ type Order struct {
 	Restored fid.Epoch
 }
 
-// Destroyed returns the cuts up to Restored that an earlier order has destroyed.
-func (s *Store) Destroyed(o Order) (epochs []fid.Epoch) {
+// Destroyed returns the cuts up to Restored that an earlier announcement has destroyed.
+func (s *Store) Destroyed(o Announcement) (epochs []fid.Epoch) {
 	st := s.state.Load()
 	for _, c := range o.Cuts {
 		if c.Epoch <= o.Restored && st.hasDropped(c) {
@@ -177,15 +177,15 @@ func (s *Store) Destroyed(o Order) (epochs []fid.Epoch) {
 
 var errOvertaken = status.Errorf(status.Again, "it has a newer list of snapshots")
 
-// Follow makes the OST's cuts those of an order, and returns when they are on disk.
-func (s *Store) Follow(ctx context.Context, o Order) error {
+// Follow makes the OST's cuts those of an announcement, and returns when they are on disk.
+func (s *Store) Follow(ctx context.Context, o Announcement) error {
 	if err := s.follow(ctx, o); err != nil {
 		return err
 	}
 	return s.o.Device.WaitCommitted(ctx, s.o.Device.Last())
 }
 
-func (s *Store) follow(ctx context.Context, o Order) error {
+func (s *Store) follow(ctx context.Context, o Announcement) error {
 	s.updating.Lock()
 	defer s.updating.Unlock()
 	if o.Serial < s.serial {
@@ -202,8 +202,8 @@ func (s *Store) follow(ctx context.Context, o Order) error {
 	return err
 }
 
-// Hold follows an order, makes a new cut, and holds all changes until Release, or for HoldTime.
-func (s *Store) Hold(ctx context.Context, o Order, epoch fid.Epoch) (err error) {
+// Hold follows an announcement, makes a new cut, and holds all changes until Release, or for HoldTime.
+func (s *Store) Hold(ctx context.Context, o Announcement, epoch fid.Epoch) (err error) {
 	s.updating.Lock()
 	defer s.updating.Unlock()
 	switch highest := s.state.Load().highest; {
@@ -233,9 +233,9 @@ func (s *Store) Release(ctx context.Context, epoch fid.Epoch) error {
 	return s.o.Device.WaitCommitted(ctx, s.o.Device.Last())
 }
 
-// apply publishes the cuts of an order, and a new one unless its epoch is 0.
+// apply publishes the cuts of an announcement, and a new one unless its epoch is 0.
 // Precondition: no change runs, if there are cuts to add.
-func (s *Store) apply(o Order, epoch fid.Epoch) error {
+func (s *Store) apply(o Announcement, epoch fid.Epoch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	was := s.state.Load()

@@ -78,7 +78,7 @@ func (p *past) checkVersionsOf(epochs history.Epochs) error {
 		if !epochs.Has(c.Epoch) {
 			continue
 		}
-		named := c.doubts(p.id) && !p.live.Owner.File.IsZero()
+		named := c.isUnsure(p.id) && !p.live.Owner.File.IsZero()
 		if h := p.headerAt(c.Epoch); !p.isSound(c) && (h.size > 0 || h.transno > 0 || named) {
 			return p.report(0, detailVoid)
 		}

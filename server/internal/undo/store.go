@@ -59,7 +59,7 @@ type Store struct {
 	overdrawing longlock.Mutex
 
 	updating longlock.Mutex
-	serial   uint64    // of the newest order; guarded by updating
+	serial   uint64    // of the newest announcement; guarded by updating
 	holding  *closure  // of the last Hold; guarded by updating
 	held     fid.Epoch // its epoch; guarded by updating
 }

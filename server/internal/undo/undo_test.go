@@ -43,7 +43,7 @@ type rig struct {
 	disk  *memdev.Disk
 	dev   *memdev.Device
 	stop  func()
-	order Order
+	order Announcement
 	then  map[fid.Epoch][]byte
 }
 
@@ -218,7 +218,7 @@ func TestMissedCut(t *testing.T) {
 			if c.changed {
 				r.write(0, []byte("after"))
 			}
-			must(t, r.Follow(t.Context(), Order{Cuts: []Cut{{Epoch: 1, Part: c.part, Transno: known, Unsure: c.unsure}}}))
+			must(t, r.Follow(t.Context(), Announcement{Cuts: []Cut{{Epoch: 1, Part: c.part, Transno: known, Unsure: c.unsure}}}))
 			must(t, r.ofd.Transnos.Flush(t.Context()))
 			r.losePower(false)
 			r.write(0, []byte("latest"))
@@ -249,7 +249,7 @@ func TestPatchKeepsOlderVersions(t *testing.T) {
 // TestHoldThatExpires: changes go on by themselves, and the cut does not count.
 func TestHoldThatExpires(t *testing.T) {
 	r := newRig(t)
-	must(t, r.Hold(t.Context(), Order{}, 1))
+	must(t, r.Hold(t.Context(), Announcement{}, 1))
 	r.write(0, []byte("waits for the hold"))
 	if err := r.Release(t.Context(), 1); !errors.Is(err, status.Again) {
 		t.Errorf("the release after a write: %v", err)

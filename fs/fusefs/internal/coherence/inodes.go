@@ -36,7 +36,7 @@ type inodeShard struct {
 	ledger *ledger.Table[ledger.Node]
 }
 
-// inode is what the kernel was told of a node.
+// inode is what the kernel has cached of a node.
 type inode struct {
 	owner attr.Ownership
 	// lookups is the kernel's count of replies with the node, which its FORGET requests give back. The entry goes with the last one.
@@ -91,7 +91,7 @@ func (t *Inodes) LastNamed(parent uint64, name string) uint64 {
 func (t *Inodes) lookedUp(node uint64, a *attr.Attr, at dirName, thread uint32) {
 	s := t.lock(node)
 	defer s.mu.Unlock()
-	e := t.toldLocked(s, node, a, thread)
+	e := t.withAttrLocked(s, node, a, thread)
 	e.lookups++
 	if a.IsDir() {
 		e.dir = true
@@ -105,15 +105,15 @@ func (t *Inodes) lookedUp(node uint64, a *attr.Attr, at dirName, thread uint32) 
 	t.slot(at).Store(node)
 }
 
-// Told records the attributes in the reply to a GETATTR or STATX.
-func (t *Inodes) Told(h *fuse.InHeader, a *attr.Attr) {
+// RecordAttr records the attributes in the reply to a GETATTR or STATX.
+func (t *Inodes) RecordAttr(h *fuse.InHeader, a *attr.Attr) {
 	s := t.lock(h.NodeId)
 	defer s.mu.Unlock()
-	s.storeLocked(h.NodeId, t.toldLocked(s, h.NodeId, a, h.Pid))
+	s.storeLocked(h.NodeId, t.withAttrLocked(s, h.NodeId, a, h.Pid))
 }
 
-// toldLocked returns what a node's entry becomes when a thread is told the attributes a.
-func (t *Inodes) toldLocked(s *inodeShard, node uint64, a *attr.Attr, thread uint32) inode {
+// withAttrLocked returns what a node's entry becomes when a thread is told the attributes a.
+func (t *Inodes) withAttrLocked(s *inodeShard, node uint64, a *attr.Attr, thread uint32) inode {
 	e, known := s.nodes[node]
 	owner := attr.OwnedBy(a.UID, a.GID)
 	if known && e.owner != owner {

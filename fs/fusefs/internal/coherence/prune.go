@@ -43,14 +43,14 @@ func (n *Names) Unused(file fid.FID) {
 	}
 }
 
-// Lacks reports whether the kernel has no inode of a file, after it has applied the replies that let it cache one. told is when the last of
+// Lacks reports whether the kernel has no inode of a file, after it has applied the replies that let it cache one. cachedAt is when the last of
 // those was made. Later listings are not waited for: a fast one nearly always has a reply pending, and would keep the client's cache from shrinking.
-func (n *Names) Lacks(file fid.FID, told time.Time) bool {
+func (n *Names) Lacks(file fid.FID, cachedAt time.Time) bool {
 	if !n.features.has(featurePrune) {
 		return false
 	}
 	node := n.Node(file)
-	n.replies.await(n.proc, func(r pendingReply) bool { return pick(r.listing, !r.began.After(told), r.node == node) })
+	n.replies.await(n.proc, func(r pendingReply) bool { return pick(r.listing, !r.began.After(cachedAt), r.node == node) })
 	return errors.Is(n.conn.invalidate(node, -1, 0), unix.ENOENT)
 }
 

@@ -23,7 +23,7 @@ func (c *Checker) report() {
 		}
 		f := x.fid()
 		report := func(kind string, want uint64, format string, args ...any) {
-			c.add(&Problem{Kind: kind, FID: f, Right: Figures{Count: want}, Detail: fmt.Sprintf(format, args...), Settled: x.flags&nodeStable != 0})
+			c.add(&Problem{Kind: kind, FID: f, Right: Values{Count: want}, Detail: fmt.Sprintf(format, args...), Settled: x.flags&nodeStable != 0})
 		}
 		if x.names == 0 && f != fid.Root {
 			c.reportNameless(x, report)

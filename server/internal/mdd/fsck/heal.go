@@ -79,7 +79,7 @@ func (r *Repairer) fixQueued(p *Problem) (string, error) {
 	}
 	r.t.SetHealEntry(p.FID, right)
 	if r.live != nil && right != 0 {
-		r.live.Doubt(p.FID)
+		r.live.NeedVerification(p.FID)
 	}
 	return done, stillWrong(has != right || p.Kind == ProblemBadCopy)
 }

@@ -181,7 +181,7 @@ func (w *entryWalk) endDir() {
 		if !w.dir.IsFile() {
 			kind = ProblemNotFolder
 		}
-		c.missing[w.dir] = &Problem{Kind: kind, FID: w.dir, Right: Figures{Count: w.listed, Subdirs: w.sub}, Settled: true,
+		c.missing[w.dir] = &Problem{Kind: kind, FID: w.dir, Right: Values{Count: w.listed, Subdirs: w.sub}, Settled: true,
 			Detail: fmt.Sprintf("%d entries of a folder that is not there", w.listed)}
 		c.add(c.missing[w.dir])
 		return
@@ -306,7 +306,7 @@ func (c *Checker) usage(ctx context.Context) error {
 	for owner, n := range c.owned {
 		if before := c.charged[owner]; before != n || after[owner] != n {
 			c.add(&Problem{Kind: ProblemUsage, Table: c.o.Tables.Usage, RecordKey: string(owner.AppendKey(nil)),
-				Right: Figures{Usage: n}, Settled: before == after[owner],
+				Right: Values{Usage: n}, Settled: before == after[owner],
 				Detail: fmt.Sprintf("uid %d, gid %d, project %d are charged for %v, and have %v", owner.UID, owner.GID, owner.Project, before, n)})
 		}
 	}

@@ -91,11 +91,11 @@ type Problem struct {
 	// Object is an OST's object and Found what the OST says of it, for problems between the two targets.
 	Object layout.Stripe
 	Found  File
-	Right  Figures
+	Right  Values
 }
 
-// Figures are the values that a repair sets. What Count counts depends on the kind of problem.
-type Figures struct {
+// Values are what a repair sets. What Count counts depends on the kind of problem.
+type Values struct {
 	Count, Subdirs uint64
 	Usage          quota.Usage
 }

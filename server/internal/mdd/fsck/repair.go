@@ -38,8 +38,8 @@ type Target interface {
 	RecordSequences(f fid.FID) error
 	// RecountUsage sets the usage of all owners from their inodes, and reports whether any was wrong.
 	RecountUsage() (changed bool, err error)
-	// Doubt has the healer compare the copies of f, whose locks are held.
-	Doubt(f fid.FID)
+	// NeedVerification has the healer compare the copies of f, whose locks are held.
+	NeedVerification(f fid.FID)
 	// UseObject adds to the repair's transaction that an object is in use.
 	UseObject(s layout.Stripe) error
 	// ParseLog reads a record of the logs for the OSTs: its object, and whether it destroys that.

@@ -16,13 +16,13 @@ import (
 //	 0  1  version (1)
 //	 1  1  1 if it is known to be spliced, 0 if its OSTs have yet to be asked
 //	 2 12  mtime
-//	14 12  doubtful after
+//	14 12  unverified after
 //	26     for each object: OST index (4), group (4), id (8), mark (8)
 type Suspect struct {
 	Spliced bool
-	// Mtime is the file's. An object without a mark counts as changed if it has another one, which is later than DoubtfulAfter.
-	Mtime, DoubtfulAfter attr.Time
-	Objects              []MarkedObject
+	// Mtime is the file's. An object without a mark counts as changed if it has another one, which is later than UnverifiedAfter.
+	Mtime, UnverifiedAfter attr.Time
+	Objects                []MarkedObject
 }
 
 // SplicedText tells people what is wrong with a spliced file.
@@ -48,9 +48,9 @@ func NewSuspect(n *Inode, marks Marks, made time.Time) (s Suspect, ok bool) {
 	if !n.IsFile() || n.IsOrphan() || n.IsKeeper() || n.OnMDT() == 0 || l.Decode(n.Layout) != nil {
 		return s, false
 	}
-	s = Suspect{Mtime: n.Mtime, DoubtfulAfter: n.Ctime}
+	s = Suspect{Mtime: n.Mtime, UnverifiedAfter: n.Ctime}
 	if t := attr.TimeOf(made.Add(-clockSkew)); !made.IsZero() && t.Compare(n.Ctime) < 0 {
-		s.DoubtfulAfter = t
+		s.UnverifiedAfter = t
 	}
 	for c := range l.Objects {
 		if c.State == layout.InSync { // Any of them may have missed a write since. The mover has changed the others.
@@ -65,11 +65,11 @@ func NewSuspect(n *Inode, marks Marks, made time.Time) (s Suspect, ok bool) {
 func (s *Suspect) Changed(o MarkedObject, version, written uint64, mtime attr.Time) bool {
 	switch {
 	case o.Mark == 0:
-		return mtime != s.Mtime && mtime.Compare(s.DoubtfulAfter) > 0
+		return mtime != s.Mtime && mtime.Compare(s.UnverifiedAfter) > 0
 	case written > o.Mark:
 		return true
 	case version > o.Mark: // Only the healer has changed it. If that has brought a later write from another copy, the mtime came along.
-		return mtime.Compare(s.Mtime.Later(s.DoubtfulAfter)) > 0
+		return mtime.Compare(s.Mtime.Later(s.UnverifiedAfter)) > 0
 	}
 	return false
 }
@@ -83,7 +83,7 @@ func (s *Suspect) Encode() []byte {
 		b[1] = 1
 	}
 	PutTime(b[2:], s.Mtime)
-	PutTime(b[14:], s.DoubtfulAfter)
+	PutTime(b[14:], s.UnverifiedAfter)
 	for _, o := range s.Objects {
 		b = be.AppendUint32(be.AppendUint32(b, uint32(o.OST)), o.Object.Group)
 		b = be.AppendUint64(be.AppendUint64(b, o.Object.ID), o.Mark)
@@ -97,7 +97,7 @@ func DecodeSuspect(v []byte) (s Suspect, err error) {
 		return s, fmt.Errorf("%w: a suspect of %d bytes", ErrFormat, len(v))
 	}
 	be := binary.BigEndian
-	s = Suspect{Spliced: v[1] == 1, Mtime: GetTime(v[2:]), DoubtfulAfter: GetTime(v[14:])}
+	s = Suspect{Spliced: v[1] == 1, Mtime: GetTime(v[2:]), UnverifiedAfter: GetTime(v[14:])}
 	for v = v[suspectFixed:]; len(v) > 0; v = v[markedSize:] {
 		st := layout.Stripe{OST: layout.OSTIndex(be.Uint32(v)), Object: fid.ObjectID{Group: be.Uint32(v[4:]), ID: be.Uint64(v[8:])}}
 		s.Objects = append(s.Objects, MarkedObject{st, be.Uint64(v[16:])})

@@ -8,7 +8,7 @@ import (
 )
 
 func TestSuspectChanged(t *testing.T) {
-	s := Suspect{Mtime: attr.Time{Sec: 150}, DoubtfulAfter: attr.Time{Sec: 100}}
+	s := Suspect{Mtime: attr.Time{Sec: 150}, UnverifiedAfter: attr.Time{Sec: 100}}
 	for name, c := range map[string]struct {
 		mark, version, written uint64
 		mtime                  int64

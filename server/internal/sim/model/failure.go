@@ -52,7 +52,7 @@ func (m *Model) Whole() {
 }
 
 // TrustSurvivors notes that the files which were lost have been removed, and that the others have been read and found right.
-// The backup has not been read, and stays as doubtful as it is.
+// The backup has not been read, and stays as uncertain as it is.
 func (m *Model) TrustSurvivors() {
 	maps.DeleteFunc(m.failures, func(_ string, f Failure) bool { return f&Destructive != 0 })
 	for _, i := range m.state.inodes() {

@@ -13,7 +13,7 @@ import (
 const scratchBytes = 64 << 30
 
 // mountScratch mounts an empty ext4 in memory, for the tests' temporary directories. A target reports its disk's fill and speed, so on the
-// host's disk the verdicts of health and the choice of OSTs would depend on the host.
+// host's disk the results of health checks and the choice of OSTs would depend on the host.
 func mountScratch() (dir string, unmount func() error, err error) {
 	if os.Getuid() != 0 {
 		return "", nil, errors.New("that needs root")

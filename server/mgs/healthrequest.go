@@ -9,14 +9,14 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
-// asksVerdict reports whether a call is a question to no process. That asks for the file system's health, which every node may know.
-func asksVerdict(c *rpc.Call) bool {
+// isHealthRequest reports whether a call is a question to no process. That asks for the file system's health, which every node may know.
+func isHealthRequest(c *rpc.Call) bool {
 	var q wirepb.AskRequest
 	return c.Header.Op == wire.OpAsk && c.Decode(&q) == nil && len(q.Name) == 0
 }
 
-// verdict answers such a call.
-func (m *MGS) verdict(c *rpc.Call) error {
+// serveHealth answers such a call.
+func (m *MGS) serveHealth(c *rpc.Call) error {
 	if m.o.Verdict == nil {
 		return status.NotSystem
 	}
