@@ -282,7 +282,7 @@ func (m *treeMount) walk(folders []fid.FID, most func(held int64)) (files int) {
 		d.Release()
 		files -= 2 // . and ..
 		if most != nil {
-			most(m.locks.UnusedCount())
+			most(m.locks.UnusedCount() + m.locks.LeasedFiles())
 		}
 	}
 	if err := m.mdc.DrainReports(bg); err != nil {
@@ -354,7 +354,7 @@ func objectsOf(b *client.Budget, mounts int64) int64 {
 // because it takes memory until the reply to its cancel.
 func (m *treeMount) settled(most int64) {
 	m.t.Helper()
-	until(m.t, "the locks are within the budget", func() bool { return m.locks.Stats().Locks <= most })
+	until(m.t, "the locks are within the budget", func() bool { return m.locks.Stats().Locks+m.locks.LeasedFiles() <= most })
 }
 
 // TestWalkStaysWithinItsBudget: who lists 20,000 files with their attributes, with STRAKE_SOAK 2,000,000, keeps no more of them
@@ -381,7 +381,7 @@ func TestWalkStaysWithinItsBudget(t *testing.T) {
 	}
 	m.settled(most)
 	got := heap() - before
-	held := m.locks.UnusedCount()
+	held := m.locks.UnusedCount() + m.locks.LeasedFiles()
 	t.Logf("%d files walked, limit %d bytes: %d locks at most, %d at the end, %d bytes on the heap", n, budget.Limit(), peak, held, got)
 	if peak > most+walkSlack {
 		t.Errorf("%d locks were held, %d are within the budget", peak, most)
