@@ -1,8 +1,8 @@
 package cross
 
 import (
+	"flag"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -152,16 +152,14 @@ func trace(visits []visit, steps []step, at int) string {
 	return strings.Join(names, "; ")
 }
 
+var faults = flag.Int("faults", 1, "faults in one run of the model; 2 take three minutes and over 6 GiB")
+
 func TestProtocolIsAtomicAndProceeds(t *testing.T) {
-	faultsMax := int8(1)
-	if os.Getenv("STRAKE_SOAK") != "" {
-		faultsMax = 2
-	}
 	for _, s := range scenarios() {
 		t.Run(s.name, func(t *testing.T) {
-			m := model{scenario: s, faultsMax: faultsMax}
+			m := model{scenario: s, faultsMax: int8(*faults)}
 			violation, states := m.search()
-			t.Logf("%d states with up to %d faults", states, faultsMax)
+			t.Logf("%d states with up to %d faults", states, m.faultsMax)
 			if violation != "" {
 				t.Error(violation)
 			}
