@@ -44,7 +44,7 @@ func readAmount(what string, a amount, parse func(string) (uint64, error)) (*uin
 func parseCount(text string) (uint64, error) {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%q is not a whole number", text)
+		return 0, fmt.Errorf("%q is not a whole number of 0 or more", text)
 	}
 	return n, nil
 }

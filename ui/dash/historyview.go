@@ -48,13 +48,16 @@ func (s *Server) keepHistory(ctx context.Context) {
 	defer t.Stop()
 	saved, counted := time.Now(), time.Time{}
 	var seen comings
+	logged := s.logChanges(0)
 	for {
 		select {
 		case <-ctx.Done():
+			s.logChanges(logged)
 			s.remember()
 			s.saveHistory()
 			return
 		case <-s.changed:
+			logged = s.logChanges(logged)
 			s.remember()
 		case now := <-t.C:
 			self, ok := s.opts.Self()

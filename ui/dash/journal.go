@@ -95,6 +95,17 @@ func (f *feed) newest(all []*neighbour, limit int) []eventView {
 	return events[:min(len(events), limit)]
 }
 
+// logChanges logs this process's changes that follow the event with the ID after, and returns the newest event's ID.
+func (s *Server) logChanges(after uint64) uint64 {
+	for _, e := range s.opts.Registry.Events(after) {
+		if e.Kind == stats.EventChange {
+			s.opts.Log.Info("audit", "subject", e.Subject, "change", e.Title, "detail", e.Cause, "by", e.By)
+		}
+		after = e.ID
+	}
+	return after
+}
+
 // remember keeps the events of all processes, and writes them to their file if there is a new one. It does nothing but in a process with an MDT.
 // Only the goroutine of keepHistory calls it.
 func (s *Server) remember() {
