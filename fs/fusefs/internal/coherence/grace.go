@@ -65,6 +65,15 @@ func (p *paddedPage) addRemovals(n int) {
 	}
 }
 
+// noteKernelDrop comes before a WRITE whose pages the kernel has removed, even from a reader that had them.
+func (p *paddedPage) noteKernelDrop() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.fills > 0 && !p.absent {
+		p.lostAt = time.Now()
+	}
+}
+
 // mayBeHeld reports whether a reader may have such a page that has left the cache.
 func (p *paddedPage) mayBeHeld() bool {
 	p.mu.Lock()

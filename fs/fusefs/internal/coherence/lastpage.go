@@ -54,6 +54,7 @@ func (t *readerTable) noteKernelDrop(node uint64) {
 	if !ok {
 		return
 	}
+	f.padded.noteKernelDrop()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.fills.state == fillsEvicted {
