@@ -18,14 +18,20 @@ import (
 //
 // Invariant: pages are used only if LAYOUT has been held since they were read, and those without objects only while the file has been open since.
 
+// NotePagedReader counts the handle among those that read through the kernel's pages, until its release.
+func (h *Handle) NotePagedReader() {
+	if !h.readsPages.Swap(true) {
+		h.in.pagedReaders.Add(1)
+	}
+}
+
 // UsePages is for a handle that was just opened with these flags of open(2), and whose calls go through the kernel's pages. False says that the kernel
 // has to drop those that it has. It may wait for pages that other handles use, until ctx ends.
 func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 	in := h.in
 	h.caches = true
 	if flags&syscall.O_ACCMODE != syscall.O_WRONLY {
-		h.readsPages = true
-		in.pagedReaders.Add(1)
+		h.NotePagedReader()
 	}
 	if h.write {
 		in.mu.Lock()

@@ -100,7 +100,7 @@ func (h *Handle) export() takeover.Handle {
 	failures := h.in.file.LastFailure().Number
 	return takeover.Handle{
 		ID: h.id, Append: h.append, Direct: h.direct, Write: h.write, Sync: h.sync, Squashed: h.squashed,
-		Joined: h.joined, Bypasses: h.bypasses, Forced: h.forced, Caches: h.caches, ReadsPages: h.readsPages,
+		Joined: h.joined, Bypasses: h.bypasses, Forced: h.forced, Caches: h.caches, ReadsPages: h.readsPages.Load(),
 		Thread: h.thread, UID: h.user - 1, Job: h.job, Atime: uint8(h.atime), Flocks: h.flocks.export(),
 		CloseFails: h.told.Load() < failures, FsyncFails: h.synced.Load() < failures,
 	}
@@ -205,7 +205,7 @@ func (in *inode) inheritHandle(state *takeover.Handle) *Handle {
 	h := &Handle{
 		c: in.c, in: in, id: state.ID, append: state.Append, direct: state.Direct, write: state.Write, sync: state.Sync,
 		squashed: state.Squashed,
-		bypasses: state.Bypasses, forced: state.Forced, caches: state.Caches, readsPages: state.ReadsPages,
+		bypasses: state.Bypasses, forced: state.Forced, caches: state.Caches,
 		thread: state.Thread, atime: Atime(state.Atime), flocks: inheritFlockOwners(state.Flocks), epoch: in.mdt.Epoch(),
 	}
 	h.setOpener(state.UID, state.Job)
@@ -216,7 +216,7 @@ func (in *inode) inheritHandle(state *takeover.Handle) *Handle {
 		h.InheritBypass()
 	}
 	if state.ReadsPages {
-		in.pagedReaders.Add(1)
+		h.NotePagedReader()
 	}
 	return h
 }

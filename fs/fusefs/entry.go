@@ -300,6 +300,7 @@ func (f *FS) create(cancel <-chan struct{}, in *fuse.CreateIn, name string, what
 	f.cache.Names.Enter(in.NodeId)
 	defer f.cache.Names.Leave(in.NodeId)
 	who.Paged = f.c.Cache != nil && f.cache.Pages.MayWritePaged(&in.InHeader)
+	who.Unseen = !f.cache.Pages.Observes(&in.InHeader)
 	who.Stream = who.Paged && f.cache.Pages.MapsDirect() && f.c.ExpectsStream(in.Pid, in.Flags)
 	file, err := f.c.Create(ctx, &who, f.node(in.NodeId), name, what, &a)
 	if in.Flags&syscall.O_EXCL != 0 && !what.Tmpfile {
@@ -325,6 +326,7 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 	killsOnTruncate(&who, in.Flags, in.Mode)
 	var a attr.Attr
 	who.Paged = f.c.Cache != nil && f.cache.Pages.MayWritePaged(&in.InHeader)
+	who.Unseen = !f.cache.Pages.Observes(&in.InHeader)
 	file, err := f.openFile(ctx, &who, in, &a)
 	f.ahead.done(in.Pid)
 	if err != nil {

@@ -48,6 +48,9 @@ func (f *FS) read(ctx *requestContext, h *client.Handle, in *fuse.ReadIn, buf []
 	} else {
 		ctx.spare.Store(int(in.Size) > os.Getpagesize()) // Only read-ahead fills several pages.
 		ctx.fills.Store(h)
+		if !f.cache.Pages.Observes(&in.InHeader) { // splice(2) fills pages even through a handle that bypasses them.
+			h.NotePagedReader()
+		}
 		n, err = f.cache.Pages.Read(ctx, cachedFile{h}, in, buf)
 	}
 	if err == nil {

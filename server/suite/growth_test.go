@@ -284,3 +284,27 @@ func writeFollowsAStoreIntoAHole(t *testing.T, m *mounts, a, b string) {
 		}
 	}
 }
+
+// TestExactAppendWaitsForUnseenSplices reads a file that its mount has just created, and whose open could be deferred.
+// splice(2) uses the page cache even through a handle that bypasses it.
+func TestExactAppendWaitsForUnseenSplices(t *testing.T) {
+	m := confinedMounts(t, "container")
+	path := m.folders(t)[0] + "/f"
+	must(t, os.WriteFile(path, []byte("x"), 0o644))
+	file := openFile(t, path, unix.O_RDONLY)
+	var pipe [2]int
+	must(t, unix.Pipe2(pipe[:], unix.O_CLOEXEC))
+	defer unix.Close(pipe[0])
+	defer unix.Close(pipe[1])
+	_, err := unix.Splice(int(file.Fd()), nil, pipe[1], nil, 1, 0) // The pipe keeps the page, as a preempted reader does.
+	must(t, err)
+	var pages unix.Cachestat_t
+	if unix.Cachestat(uint(file.Fd()), &unix.CachestatRange{}, &pages, 0) == nil && pages.Cache == 0 {
+		t.Skip("this kernel splices past the page cache")
+	}
+	began := time.Now()
+	must(t, appendTo(path, "x", 0))
+	if took := time.Since(began); took < 2*time.Second { // A slow host can only make it longer.
+		t.Errorf("the append took %v, and so has not waited for the reader", took)
+	}
+}

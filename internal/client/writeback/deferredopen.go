@@ -61,6 +61,8 @@ func (c *Cache) mayOpenLocked(t *terms, who *mdc.Caller, a *attr.Attr, flags uin
 		return false
 	case access >= syscall.O_RDWR && !who.Paged:
 		return false
+	case access == syscall.O_RDONLY && who.Unseen: // Only an ordinary open keeps such a reader from seeing zeros when the file grows.
+		return false
 	}
 	return t.mayOpen(who, a, flags)
 }

@@ -70,5 +70,8 @@ func (p *Pages) MayWritePaged(caller *fuse.InHeader) bool {
 	return p.canObserve(caller) && p.features.has(featureCallerSyscall)
 }
 
+// Observes reports whether /proc shows a caller's thread.
+func (p *Pages) Observes(caller *fuse.InHeader) bool { return p.canObserve(caller) }
+
 // MapsDirect reports whether a handle that goes past the page cache can be mapped shared.
 func (p *Pages) MapsDirect() bool { return p.features.has(featureDirectMmap) }
