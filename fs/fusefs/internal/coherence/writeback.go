@@ -3,6 +3,7 @@ package coherence
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/strakefs/strake/fs/extent"
@@ -18,7 +19,7 @@ import (
 const (
 	// probeBytes is the range of one such read. The kernel shortens reads to just under 2 GiB.
 	probeBytes = 1 << 30
-	// probePause is the first pause before another read is started. One that finds a copy waits for the inode's lock, whose holder may wait for the
+	// probePause is the first pause before a blocked read is repeated. One that finds a copy waits for the inode's lock, whose holder may wait for the
 	// extent lock that is going; a later one finds the WRITE answered and needs no lock.
 	probePause = 2 * time.Millisecond
 )
@@ -26,32 +27,52 @@ const (
 // awaitWriteback waits until the kernel has had replies to all WRITE requests of mapped pages that it has begun in some ranges.
 // These may shrink meanwhile.
 func (p *Pages) awaitWriteback(node uint64, ranges func() []extent.Extent) error {
-	over := make(chan error, 1)
-	finish := func(err error) {
-		select {
-		case over <- err:
-		default:
-		}
+	if len(ranges()) == 0 {
+		return nil
 	}
-	for pause := probePause; ; pause *= 2 {
-		rest := ranges()
-		if len(rest) == 0 {
+	result := make(chan error, 2)
+	p.wait.Go(func() {
+		result <- p.withFile(node, unix.O_RDONLY, new(internalReplies), func(fd int) error {
+			reads, err := p.repeatWhileBlocked(func() error { return readNothingOf(fd, ranges()) })
+			result <- err // Blocked reads wait for the inode's lock, and before Linux 5.16 so does the close.
+			for _, read := range reads {
+				<-read.done
+			}
 			return nil
-		}
-		p.wait.Go(func() {
-			finish(p.withFile(node, unix.O_RDONLY, new(internalReplies), func(fd int) error {
-				finish(readNothingOf(fd, rest)) // Before the close, which waits for the inode's lock before Linux 5.16.
-				return nil
-			}))
 		})
-		select {
-		case err := <-over:
-			return pick(errors.Is(err, unix.ESTALE), nil, err) // The kernel does not have the file.
-		case <-p.life.Done():
-			return context.Canceled
-		case <-time.After(pause):
+	})
+	select {
+	case err := <-result:
+		return pick(errors.Is(err, unix.ESTALE), nil, err) // The kernel does not have the file.
+	case <-p.life.Done():
+		return context.Canceled
+	}
+}
+
+// repeatWhileBlocked starts a call again each time that it blocks, and returns the first result. The other calls may still be under way.
+//
+// A call that is only slow is not repeated: on a busy host each further thread would slow all of them, until descriptors or threads run out.
+func (m *mount) repeatWhileBlocked(call func() error) (calls []*kernelCall, err error) {
+	var first sync.Once
+	var result error
+	returned := make(chan struct{})
+	attempt := func() error {
+		err := call()
+		first.Do(func() {
+			result = err
+			close(returned)
+		})
+		return err
+	}
+	for pause := probePause; !closed(returned); pause *= 2 {
+		began := time.Now()
+		latest := m.startCall(attempt)
+		calls = append(calls, latest)
+		if err := poll(m.life, returned, func() bool { return time.Since(began) >= pause && m.blocked(latest) }); err != nil {
+			return calls, err
 		}
 	}
+	return calls, result
 }
 
 func readNothingOf(fd int, ranges []extent.Extent) error {
