@@ -44,10 +44,9 @@ type Handle struct {
 	// user is one more than that thread's uid, and job its job.
 	user uint32
 	job  []byte
-	// caches says that it uses the kernel's pages, and readsPages that it can read them: see UsePages and NotePagedReader.
-	caches     bool
-	readsPages atomic.Bool
-	atime      Atime
+	// caches says that it uses the kernel's pages, and readsPages that it can read them: see UsePages.
+	caches, readsPages bool
+	atime              Atime
 	// squashed says that limits of space count for root too, and that its writes clear set-uid.
 	squashed bool
 	// epoch is the MDT's eviction epoch when the file was opened.
@@ -417,7 +416,8 @@ func (h *Handle) Release() {
 		h.noteCachedReads()
 	}
 	h.leaveCaching()
-	if h.readsPages.Load() {
+	h.countReader(-1)
+	if h.readsPages {
 		h.in.pagedReaders.Add(-1)
 	}
 	if h.in.flocked() {

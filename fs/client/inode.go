@@ -55,8 +55,8 @@ type inode struct {
 	mappable bool
 	// paged says that the file was opened to be written through the kernel's pages. guarded by mu
 	paged bool
-	// pagedReaders counts the handles whose reads go through the kernel's pages.
-	pagedReaders atomic.Int32
+	// readers counts the handles that can read, and pagedReaders those whose read(2) goes through the kernel's pages.
+	readers, pagedReaders atomic.Int32
 	// resized says that this process has changed the kernel's size since the last write.
 	resized atomic.Bool
 	handles int

@@ -18,20 +18,14 @@ import (
 //
 // Invariant: pages are used only if LAYOUT has been held since they were read, and those without objects only while the file has been open since.
 
-// NotePagedReader counts the handle among those that read through the kernel's pages, until its release.
-func (h *Handle) NotePagedReader() {
-	if !h.readsPages.Swap(true) {
-		h.in.pagedReaders.Add(1)
-	}
-}
-
 // UsePages is for a handle that was just opened with these flags of open(2), and whose calls go through the kernel's pages. False says that the kernel
 // has to drop those that it has. It may wait for pages that other handles use, until ctx ends.
 func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 	in := h.in
 	h.caches = true
 	if flags&syscall.O_ACCMODE != syscall.O_WRONLY {
-		h.NotePagedReader()
+		h.readsPages = true
+		in.pagedReaders.Add(1)
 	}
 	if h.write {
 		in.mu.Lock()
@@ -68,7 +62,7 @@ func (c *Client) ReadsPages(f fid.FID) (reads, alone bool) {
 		return false, false
 	}
 	defer c.put(in)
-	if in.pagedReaders.Load() == 0 {
+	if !in.readsPages() {
 		return false, false
 	}
 	return true, in.knows()
@@ -78,7 +72,21 @@ func (c *Client) ReadsPages(f fid.FID) (reads, alone bool) {
 func (c *Client) WaitingPages(f fid.FID) []extent.Extent { return c.data.WaitingPages(f) }
 
 // HasPagedReaders reports whether the handle's file is open for reads through the kernel's pages.
-func (h *Handle) HasPagedReaders() bool { return h.in.pagedReaders.Load() > 0 }
+func (h *Handle) HasPagedReaders() bool { return h.in.readsPages() }
+
+// readsPages reports whether a handle can read the kernel's pages. Through splice(2) even one that bypasses them can,
+// with no request if another handle has filled them.
+func (in *inode) readsPages() bool {
+	mayHavePages := in.filled.Load() || in.followed.Load()
+	return in.pagedReaders.Load() > 0 || mayHavePages && in.readers.Load() > 0
+}
+
+// countReader is called with 1 at the start of a handle, and with -1 at its release.
+func (h *Handle) countReader(n int32) {
+	if h.access != syscall.O_WRONLY {
+		h.in.readers.Add(n)
+	}
+}
 
 // SparePages is UsePages for a handle whose calls go past the pages. Those that other handles use stay. So do those of earlier handles
 // if this one has joined other writers, since it may never write. It cannot store into them: the kernel drops a file's pages when a handle

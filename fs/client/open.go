@@ -194,6 +194,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		access: flags & syscall.O_ACCMODE,
 		sync:   c.opts.Sync || flags&(syscall.O_SYNC|syscall.O_DSYNC) != 0 || e.Attr.Flags&attr.FlagSync != 0,
 	}
+	h.countReader(1)
 	h.setOpener(o.uid, o.job)
 	h.expectCachedReads(e, flags)
 	if e.HasData {

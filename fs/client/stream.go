@@ -50,7 +50,7 @@ func (h *Handle) Bypass(flags uint32) {
 	if follows {
 		h.noteProgram()
 	}
-	updates := flags&(syscall.O_ACCMODE|syscall.O_CREAT|syscall.O_TRUNC) == syscall.O_WRONLY && !h.HasPagedReaders() &&
+	updates := flags&(syscall.O_ACCMODE|syscall.O_CREAT|syscall.O_TRUNC) == syscall.O_WRONLY && h.in.pagedReaders.Load() == 0 &&
 		(h.in.file.Size() <= streamWrite || !h.c.meta.HasPages(h.in.fid))
 	h.bypasses = reserved || follows || updates
 }

@@ -99,8 +99,8 @@ func (h *Handle) export() takeover.Handle {
 	defer h.in.mu.Unlock()
 	failures := h.in.file.LastFailure().Number
 	return takeover.Handle{
-		ID: h.id, Append: h.append, Direct: h.direct, Write: h.write, Sync: h.sync, Squashed: h.squashed,
-		Joined: h.joined, Bypasses: h.bypasses, Forced: h.forced, Caches: h.caches, ReadsPages: h.readsPages.Load(),
+		ID: h.id, Append: h.append, Direct: h.direct, Write: h.write, Sync: h.sync, Squashed: h.squashed, Access: h.access,
+		Joined: h.joined, Bypasses: h.bypasses, Forced: h.forced, Caches: h.caches, ReadsPages: h.readsPages,
 		Thread: h.thread, UID: h.user - 1, Job: h.job, Atime: uint8(h.atime), Flocks: h.flocks.export(),
 		CloseFails: h.told.Load() < failures, FsyncFails: h.synced.Load() < failures,
 	}
@@ -204,10 +204,11 @@ func (t Takeover) inheritFile(f *takeover.File) map[uint64]*Handle {
 func (in *inode) inheritHandle(state *takeover.Handle) *Handle {
 	h := &Handle{
 		c: in.c, in: in, id: state.ID, append: state.Append, direct: state.Direct, write: state.Write, sync: state.Sync,
-		squashed: state.Squashed,
-		bypasses: state.Bypasses, forced: state.Forced, caches: state.Caches,
+		squashed: state.Squashed, access: state.Access,
+		bypasses: state.Bypasses, forced: state.Forced, caches: state.Caches, readsPages: state.ReadsPages,
 		thread: state.Thread, atime: Atime(state.Atime), flocks: inheritFlockOwners(state.Flocks), epoch: in.mdt.Epoch(),
 	}
+	h.countReader(1)
 	h.setOpener(state.UID, state.Job)
 	if state.Joined {
 		h.Join()
@@ -216,7 +217,7 @@ func (in *inode) inheritHandle(state *takeover.Handle) *Handle {
 		h.InheritBypass()
 	}
 	if state.ReadsPages {
-		h.NotePagedReader()
+		in.pagedReaders.Add(1)
 	}
 	return h
 }

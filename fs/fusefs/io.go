@@ -29,6 +29,11 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	}
 	ctx := f.begin(cancel, in.Pid, opRead)
 	defer f.requests.free(ctx)
+	if !f.cache.Pages.Observes(&in.InHeader) { // It may have inherited a deferred open, whose READs package coherence would not see.
+		if _, err := file.Handle(ctx); err != nil {
+			return nil, f.code("read", in.NodeId, err)
+		}
+	}
 	buf = buf[:min(int(in.Size), len(buf))]
 	n, err := file.Read(ctx, buf, in.Offset, func(h *client.Handle) (int, error) { return f.read(ctx, h, in, buf) })
 	if err != nil {
@@ -48,9 +53,6 @@ func (f *FS) read(ctx *requestContext, h *client.Handle, in *fuse.ReadIn, buf []
 	} else {
 		ctx.spare.Store(int(in.Size) > os.Getpagesize()) // Only read-ahead fills several pages.
 		ctx.fills.Store(h)
-		if !f.cache.Pages.Observes(&in.InHeader) { // splice(2) fills pages even through a handle that bypasses them.
-			h.NotePagedReader()
-		}
 		n, err = f.cache.Pages.Read(ctx, cachedFile{h}, in, buf)
 	}
 	if err == nil {

@@ -217,6 +217,8 @@ type Handle struct {
 	Flocks                                       []FlockOwner
 	// CloseFails and FsyncFails say that File.Failure is news to that call.
 	CloseFails, FsyncFails bool
+	// Access is the access mode of open(2). Release 0.3.0 leaves it 0, so that its handles all count as readers.
+	Access uint32
 }
 
 // FlockOwner may hold locks of applications.

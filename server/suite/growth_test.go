@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -302,9 +303,8 @@ func TestExactAppendWaitsForUnseenSplices(t *testing.T) {
 	if unix.Cachestat(uint(file.Fd()), &unix.CachestatRange{}, &pages, 0) == nil && pages.Cache == 0 {
 		t.Skip("this kernel splices past the page cache")
 	}
-	began := time.Now()
 	must(t, appendTo(path, "x", 0))
-	if took := time.Since(began); took < 2*time.Second { // A slow host can only make it longer.
-		t.Errorf("the append took %v, and so has not waited for the reader", took)
+	if !regexp.MustCompile(`"thread_not_run".*} [1-9]`).MatchString(scrape(t, m.client(t, 0).http)) {
+		t.Error("the append has not waited for the reader")
 	}
 }
