@@ -94,6 +94,7 @@ type shard struct {
 		conflicts uint32
 		until     time.Duration
 	}
+	lastWalk tableWalk
 
 	_ [64]byte // keeps neighbours' mutexes off this cache line
 }
@@ -308,7 +309,7 @@ func (ns *Namespace) Stats() Stats {
 		sh := &ns.shards[i]
 		sh.mu.Lock()
 		s.Counts.add(&sh.count)
-		t := sh.table.stats()
+		t := sh.tableStatsLocked()
 		s.Table.add(&t)
 		s.Locks += int64(sh.locks.live)
 		s.Unused += int64(sh.unused.n)

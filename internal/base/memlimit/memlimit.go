@@ -57,9 +57,12 @@ func withinCgroups(root fs.FS, m Memory) Memory {
 	return m
 }
 
+// unlimited is less than what version 1 of cgroups shows for no limit, which depends on the page size.
+const unlimited = 1 << 62
+
 func (c controller) lower(root fs.FS, dir string, m Memory) Memory {
 	for _, name := range c.limits {
-		if limit := number(read(root, dir, name)); limit > 0 {
+		if limit := number(read(root, dir, name)); limit > 0 && limit < unlimited {
 			m.Total = min(m.Total, limit)
 			m.Available = min(m.Available, limit-min(limit, c.used(root, dir)))
 		}

@@ -126,8 +126,9 @@ func (w *Watchdog) stepLoop(ctx context.Context) {
 	v := classifier{stepwise: w.o.Stepwise}
 	var last result
 	running := false
+	isProbeDue := func(step int) bool { return step%stepsPerSecond == 0 || v.debt > 0 }
 	for step := 0; ; step++ {
-		if !running && (step%stepsPerSecond == 0 || v.debt > 0) {
+		if !running && isProbeDue(step) {
 			running = true
 			w.start <- struct{}{}
 		}
@@ -145,9 +146,13 @@ func (w *Watchdog) stepLoop(ctx context.Context) {
 			w.publish(Status{State: Failed, Hangs: v.state == Hung, Err: last.err})
 			return
 		}
-		s := signs{waiting: running, busy: w.load.busy()}
+		s := signs{waiting: running}
 		if w.o.Working != nil {
 			s.work = w.o.Working()
+		}
+		// The load matters only in a step in which something waits, and is measured from the end of the step before.
+		if s.waiting || s.work != 0 || isProbeDue(step+1) {
+			s.busy = w.load.busy()
 		}
 		state := v.step(s)
 		w.publish(Status{State: state, Hangs: state == Hung, Flush: max(last.took, time.Duration(v.waited)*w.o.Step)})
