@@ -34,7 +34,7 @@ type Client struct {
 	id   ldlm.ClientID
 	name string
 
-	// gate is held shared by an enqueue that runs outside of Serve, and whole by Gone.
+	// gate is held shared by an enqueue that runs outside of Serve, and whole by Connected and Gone.
 	gate     longlock.RWMutex
 	gone     atomic.Bool // set with gate held whole
 	recalled atomic.Bool // a lock of it was called back since this was last looked at
@@ -85,11 +85,13 @@ func (cl *Client) Asker(user uint32, job []byte) ldlm.Asker {
 
 // Connected gives the client a control connection, its first or another one. What is to be sent to it goes there from now
 // on. Calls held on an earlier connection are dropped: the client asks again. Call it before requests of the new one are
-// served.
+// served, and when Serve runs no request of an earlier one: a resent request could be granted twice.
 func (cl *Client) Connected(p Peer) {
+	cl.gate.Lock() // A request that was parked ends before the client can resend it.
 	cl.mu.Lock()
 	cl.peer, cl.alone, cl.told = p, time.Time{}, cl.s.ns.Limits().LockTimeout
 	cl.mu.Unlock()
+	cl.gate.Unlock()
 	cl.dropHeld(func(c *rpc.Call) bool { return !sameConn(c, p) })
 	cl.placeWaits()
 	cl.s.send.wake(cl)

@@ -238,7 +238,8 @@ func (p *parking) drop(which func(*parked) bool) {
 func (s *Server) unpark(k *work, cl *Client, c *rpc.Call) {
 	cl.gate.RLock()
 	defer cl.gate.RUnlock()
-	if cl.gone.Load() || c.Context().Err() != nil {
+	reconnected := c.Header.Generation != c.Session.Generation()
+	if cl.gone.Load() || reconnected || c.Context().Err() != nil {
 		c.Finish(status.NotConnected)
 		return
 	}
