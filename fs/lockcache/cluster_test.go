@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/base/longlock"
 	"github.com/strakefs/strake/server/lockd"
 )
 
@@ -45,6 +46,10 @@ type session struct {
 	client *lockd.Client
 	gen    uint64
 	gone   atomic.Bool
+
+	// As on a real target, no request of an earlier connection runs beside those of the present one.
+	gate longlock.RWMutex
+	conn *rpc.Conn // guarded by gate
 }
 
 func newCluster(t testing.TB, timeout time.Duration) *cluster {
@@ -101,6 +106,9 @@ func (c *cluster) Connect(_ context.Context, conn *rpc.Conn, r *wirepb.ConnectRe
 		s = &session{c: c, locks: c.locks, client: c.locks.Join(string(r.Peer)), gen: c.gen.Add(1)}
 		c.sessions[string(r.Uuid)] = s
 	}
+	s.gate.Lock()
+	defer s.gate.Unlock()
+	s.conn = conn
 	s.client.Connected(conn)
 	return s, &wirepb.ConnectReply{Version: wire.Version, Generation: s.gen, Instance: 1 + c.restarts, MaxRpcsInFlight: 4,
 		Recovered: again, Recovering: c.restarts > 0}, nil
@@ -108,6 +116,14 @@ func (c *cluster) Connect(_ context.Context, conn *rpc.Conn, r *wirepb.ConnectRe
 
 // Serve does lock requests; GETATTR grants the lock that it wants, READ stands for a request that needs a slot.
 func (s *session) Serve(e *env.Env, c *rpc.Call) error {
+	if c.Header.Op == wire.OpReplayDone {
+		return s.c.stage(c)
+	}
+	s.gate.RLock()
+	defer s.gate.RUnlock()
+	if c.Conn != s.conn {
+		return status.NotConnected
+	}
 	switch c.Header.Op {
 	case wire.OpDisconnect:
 		s.client.Gone()
@@ -126,8 +142,6 @@ func (s *session) Serve(e *env.Env, c *rpc.Call) error {
 		}
 		c.Reply = reply
 		return nil
-	case wire.OpReplayDone:
-		return s.c.stage(c)
 	case wire.OpStatfs:
 		c.Reply = &wirepb.StatfsReply{}
 		return nil
