@@ -56,7 +56,7 @@ func (c *Cache) Callback(e *env.Env, call *rpc.Call) error {
 		if err := call.Decode(&s.completion); err != nil {
 			return err
 		}
-		return c.completion(&s.completion)
+		return c.completion(&s.completion, &s.fx)
 	case wire.OpGlimpseAST:
 		s.glimpse.ResetVT()
 		if err := call.Decode(&s.glimpse); err != nil {
@@ -133,7 +133,7 @@ func (c *Cache) callBack(own, remote ldlm.Handle, r *ldlm.Recall, fx *ldlm.Effec
 }
 
 // completion enters what became of a request that waited.
-func (c *Cache) completion(m *wirepb.CompletionAST) error {
+func (c *Cache) completion(m *wirepb.CompletionAST, fx *ldlm.Effects) error {
 	var a ldlm.Answer
 	about, kind, err := wire.Completion(m, &a)
 	if err != nil {
@@ -146,9 +146,15 @@ func (c *Cache) completion(m *wirepb.CompletionAST) error {
 		if l, ok := c.ns.Lock(ldlm.Local, own); ok && l.Granted && l.Remote == remote || kind != status.OK || c.granted.has(own) {
 			return nil
 		}
-		if remote != 0 && about.Res.Type != ldlm.TypeFlock {
-			c.cancels.push(0, remote)
+		if remote == 0 || about.Res.Type == ldlm.TypeFlock {
+			return status.BadHandle
 		}
+		// Another goroutine has taken the waiter, and is about to enter the same grant or to drop the request. A recall suits both: the lock
+		// goes back after its use, or with the drop. A refusal would let the server give away a lock that is in use.
+		if c.mayBe(own, remote) {
+			return c.callBack(own, remote, &ldlm.Recall{}, fx)
+		}
+		c.cancels.push(0, remote)
 		return status.BadHandle
 	}
 	c.figs.completion.Inc()

@@ -201,7 +201,7 @@ func TestInterruptedWishIsWithdrawn(t *testing.T) {
 	// It had been granted before the withdrawal came.
 	_, err = f.call(wire.OpCompletionAST, &wirepb.CompletionAST{Own: own, Lock: 0x55, ResSeq: inode(5).Seq, ResOid: inode(5).OID,
 		ResType: uint32(ldlm.TypeInodeBits), Mode: uint32(ldlm.PR), Bits: uint32(ldlm.Update)})
-	if !badHandle(err) {
+	if err != nil && !badHandle(err) { // The mirror may still have the request, whose drop then sends the cancel.
 		t.Errorf("completion of a withdrawn wish: %v", err)
 	}
 	f.imp.await(t, "cancel [55]", 1)
