@@ -205,6 +205,8 @@ func (h *Handle) ServeDeferred(who *mdc.Caller) {
 func (h *Handle) passPages(who *mdc.Caller) {
 	if who.Stream {
 		h.noteProgram()
+	}
+	if who.Stream || who.Update {
 		h.SetBypassReason(kernelcache.BypassStream)
 	}
 	h.AvoidPages()

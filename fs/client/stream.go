@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/internal/rules/posix"
 )
 
 // This file keeps streams, long runs of large ascending writes, out of the kernel's pages. To fill these takes a third of a stream's time.
@@ -50,8 +51,7 @@ func (h *Handle) Bypass(flags uint32) {
 	if follows {
 		h.noteProgram()
 	}
-	updates := flags&(syscall.O_ACCMODE|syscall.O_CREAT|syscall.O_TRUNC) == syscall.O_WRONLY && h.in.pagedReaders.Load() == 0 &&
-		(h.in.file.Size() <= streamWrite || !h.c.meta.HasPages(h.in.fid))
+	updates := posix.OnlyUpdates(flags) && h.in.pagedReaders.Load() == 0 && (h.in.file.Size() <= streamWrite || !h.c.meta.HasPages(h.in.fid))
 	h.bypasses = reserved || follows || updates
 }
 

@@ -327,6 +327,7 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 	var a attr.Attr
 	who.Paged = f.c.Cache != nil && f.cache.Pages.MayWritePaged(&in.InHeader)
 	who.Unseen = !f.cache.Pages.Observes(&in.InHeader)
+	who.Update = who.Paged && f.cache.Pages.MapsDirect() && posix.OnlyUpdates(in.Flags)
 	file, err := f.openFile(ctx, &who, in, &a)
 	f.ahead.done(in.Pid)
 	if err != nil {

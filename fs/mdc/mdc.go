@@ -33,6 +33,8 @@ type Caller struct {
 	Paged bool
 	// Stream, of a create, says that the file is to be written past that cache all the same.
 	Stream bool
+	// Update, of an open, says that the file is to be written past that cache unless another handle reads it.
+	Update bool
 	// Unseen says that the client cannot observe the caller's thread, so its reads through the page cache need a guard.
 	Unseen bool
 	// Removers, of an unlink or a rename, identifies the process for the trash; nil leaves it unknown.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"runtime"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -96,6 +97,30 @@ func TestOnlyStreamsGoPastThePages(t *testing.T) {
 			got, err := readWithoutAtime(roots[1] + "/" + step.name)
 			if err != nil || !bytes.HasPrefix(got, bytes.Repeat([]byte{'s'}, step.size)) {
 				t.Errorf("%s: another mount reads other bytes (%v)", step.why, err)
+			}
+		}
+	})
+}
+
+// TestUpdateOfANewFileGoesPastThePages: the first of the tasks that share a file often runs on the mount that has just made it.
+func TestUpdateOfANewFileGoesPastThePages(t *testing.T) {
+	smallStreams(t, func(t *testing.T, roots []string, ours bool) {
+		must(t, os.Mkdir(roots[0]+"/new", 0o755))
+		for name, size := range map[string]int{"/new/small": 100, "/new/large": 1 << 20} {
+			must(t, os.WriteFile(roots[0]+name, []byte("header"), 0o644))
+			f, err := os.OpenFile(roots[0]+name, os.O_WRONLY, 0)
+			must(t, err)
+			_, err = f.Seek(int64(len("header")), io.SeekStart)
+			must(t, err)
+			if past := goesPast(t, f, size); past != ours {
+				t.Errorf("%s: past the pages is %v", name, past)
+			}
+			must(t, f.Close())
+		}
+		for _, root := range roots {
+			got, err := os.ReadFile(root + "/new/small")
+			if err != nil || string(got) != "header"+strings.Repeat("s", 100) {
+				t.Errorf("%s reads %q (%v)", root, got, err)
 			}
 		}
 	})

@@ -51,6 +51,8 @@ type deferredOpen struct {
 
 func (f *deferredOpen) writes() bool { return posix.Writes(f.flags) }
 
+func (f *deferredOpen) reads() bool { return f.flags&syscall.O_ACCMODE != syscall.O_WRONLY }
+
 // mayOpenLocked reports whether an open can be deferred.
 func (c *Cache) mayOpenLocked(t *terms, who *mdc.Caller, a *attr.Attr, flags uint32) bool {
 	access := flags & syscall.O_ACCMODE
@@ -68,8 +70,9 @@ func (c *Cache) mayOpenLocked(t *terms, who *mdc.Caller, a *attr.Attr, flags uin
 }
 
 func (c *Cache) openLocked(n *inode, id fid.FID, who *mdc.Caller, flags uint32) *deferredOpen {
+	updates := who.Update && !slices.ContainsFunc(n.files, (*deferredOpen).reads)
 	// Such a handle goes past the page cache. Its reads are not deferred, so a mapping of it gets no page that lacks a lock.
-	direct := posix.Writes(flags) && (flags&syscall.O_APPEND != 0 || !who.Paged || who.Stream)
+	direct := posix.Writes(flags) && (flags&syscall.O_APPEND != 0 || !who.Paged || who.Stream || updates)
 	f := &deferredOpen{
 		c: c, n: n, id: id, who: *who,
 		flags: flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC), direct: direct,

@@ -149,6 +149,9 @@ const (
 	ONoatime   = 0o1000000
 )
 
+// OnlyUpdates reports whether an open with these flags writes into an existing file, which it neither truncates nor reads.
+func OnlyUpdates(flags uint32) bool { return flags&(OAccMode|OCreat|OTrunc) == OWronly }
+
 // Writes reports whether an open with these flags can write.
 func Writes(flags uint32) bool { return flags&OAccMode != ORdonly }
 
