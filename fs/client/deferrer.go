@@ -206,7 +206,9 @@ func (h *Handle) passPages(who *mdc.Caller) {
 	if who.Stream {
 		h.noteProgram()
 	}
-	if who.Stream || who.Update {
+	if h.append {
+		h.SetBypassReason(kernelcache.BypassAppend)
+	} else if who.Stream || who.Update {
 		h.SetBypassReason(kernelcache.BypassStream)
 	}
 	h.AvoidPages()
