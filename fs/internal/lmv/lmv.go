@@ -73,7 +73,7 @@ func New(mdts ...*MDT) *Table {
 // Of returns the MDT that has a FID.
 func (t *Table) Of(f fid.FID) *MDT {
 	i := len(t.mdts) - 1
-	for i > 0 && f.Seq < t.mdts[i].FirstSeq {
+	for i > 0 && f.Live().Seq < t.mdts[i].FirstSeq {
 		i--
 	}
 	return t.mdts[i]
