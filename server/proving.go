@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
@@ -22,12 +23,26 @@ const formatPositions = 5
 
 func (m *mds) proving() *osp.Proving {
 	return &osp.Proving{
-		Enabled:  func() bool { return m.groupFormat() >= formatPositions },
-		Withdraw: m.withdraw,
-		Host:     admin.WithoutPID(m.n.server),
-		Confirm:  m.confirm,
-		Refused:  func(err error) { m.n.fail(fmt.Errorf("MDT in %s: %w", m.dir, err)) },
+		Enabled:     func() bool { return m.groupFormat() >= formatPositions },
+		Withdraw:    m.withdraw,
+		FurtherMDTs: m.furtherMDTs,
+		Host:        admin.WithoutPID(m.n.server),
+		Confirm:     m.confirm,
+		Refused:     func(err error) { m.n.fail(fmt.Errorf("MDT in %s: %w", m.dir, err)) },
 	}
+}
+
+// furtherMDTs is osp.Proving.FurtherMDTs. The OSTs heed only the list of MDT 0, which has the MGS.
+func (m *mds) furtherMDTs() (indexes []uint32) {
+	if m.mgs == nil {
+		return nil
+	}
+	for _, t := range m.mgs.Config().Targets {
+		if t.Kind == mgc.KindMDT && t.Index != 0 {
+			indexes = append(indexes, t.Index)
+		}
+	}
+	return indexes
 }
 
 // confirm is osp.Proving.Confirm.

@@ -455,7 +455,7 @@ func decodeMeta(k, v []byte) (Fields, error) {
 		return Fields{{"group", f.Group}, {"mdt_epoch", f.Epoch}, {"mdt_uuid", fmt.Sprintf("%x", f.UUID)}, {"replicated", f.Replicated}}, nil
 	}
 	if s, ok := ost.DecodeStanding(k, v); ok {
-		return Fields{{"outdated", s.Rollback != 0}, {"baseline", hexOf(s.Baseline)}}, nil
+		return Fields{{"outdated", s.Rollback != 0}, {"baseline", hexOf(s.Baseline)}, {"group", s.Group}}, nil
 	}
 	if p, ok := incarnation.Decode(k, v); ok {
 		return Fields{{"incarnation", hexOf(p.Incarnation)}, {"up_to", hexOf(p.Committed)}}, nil

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
@@ -22,7 +23,9 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/redundancy"
+	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/boltdev"
 )
 
 func TestHealSettlesWithoutComparing(t *testing.T) {
@@ -266,22 +269,24 @@ func TestHealRaisesGenerationBelowFence(t *testing.T) {
 	s := newHealCluster(t, "a")
 	f := s.file("f", 1, healBytes(10))
 	c := s.copies(f)[0]
-	i, err := rpc.NewImport(rpc.ImportOptions{
-		Transport: rpc.NewTCP(), Addresses: []string{s.osses[0].Config.Listen}, FSName: "strake", Target: "strake-OST0000", UUID: [16]byte{25},
-		Peer: "test", Kind: rpc.KindMDT, PrepareConnect: func(r *wirepb.ConnectRequest) { r.Group, r.Epoch = 1, 1 },
+	const fence, fenceOffset = 1000, 100 // The offset is that in the object's record.
+	s.unmount()
+	s.stopOST(0)
+	(&stoppedCluster{t: t, base: s.base}).device("ost0", func(d *boltdev.Device, tx *store.Tx) {
+		key := binary.BigEndian.AppendUint64(make([]byte, 4), c.Object.ID)
+		record, err := d.Get(env.New(), ofd.TableObjects, key)
+		must(t, err)
+		binary.BigEndian.PutUint32(record[fenceOffset:], fence)
+		tx.Put(ofd.TableObjects, key, record)
 	})
-	must(t, err)
-	must(t, i.Connect(bg))
-	until(t, "the fence", func() bool {
-		var reply wirepb.HealReply
-		must(t, i.Do(bg, &rpc.Request{Op: wire.OpHeal, Reply: &reply,
-			Body: &wirepb.HealRequest{Verb: wirepb.HealRequest_HOLD, Object: &wirepb.Object{Id: c.Object.ID}, Hold: 1, End: 1, Fence: 1000}}))
-		return !reply.Waiting
-	})
-	must(t, i.Close(bg))
+	s.startOST(0)
+	s.remount()
 	h := s.m.open(f, syscall.O_RDWR)
 	defer h.Release()
 	until(t, "a change", func() bool { return h.Fallocate(bg, &root, 0, 0, 100) == nil })
+	if gen := s.layout(f).Gen; gen < fence {
+		t.Errorf("the file was changed under generation %d, below its fence", gen)
+	}
 }
 
 func TestHealMovesFilesInUse(t *testing.T) {

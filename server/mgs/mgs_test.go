@@ -194,6 +194,10 @@ func TestRegisterRefusals(t *testing.T) {
 			q.Server = []byte("oss1")
 		}, status.Refused, "OST0003, not index 4"},
 		{"copy of a folder that is served", func(q *wirepb.RegisterRequest) { q.Uuid = bytes.Repeat([]byte{10}, 16); q.Index = 3 }, status.Busy, "served already by oss1"},
+		{"second MDT with an index", func(q *wirepb.RegisterRequest) {
+			q.Kind = mgs.KindMDT
+			q.Index = 1
+		}, status.Refused, "has its MDT already"},
 		{"second MDT", func(q *wirepb.RegisterRequest) { q.Kind = mgs.KindMDT }, status.Refused, "has its MDT already"},
 		{"kind", func(q *wirepb.RegisterRequest) { q.Kind = 9 }, status.Protocol, "kind 9"},
 		{"uuid", func(q *wirepb.RegisterRequest) { q.Uuid = q.Uuid[1:] }, status.Protocol, "15 bytes"},

@@ -139,7 +139,8 @@ func (m *MGS) placeLocked(s *session, q *wirepb.RegisterRequest) (targetKey, *re
 		return targetKey{}, nil, status.Errorf(status.Refused, "index %d is taken: %s is another data folder, registered by %s", q.Index, r.pb.Name, r.pb.Server)
 	case q.Index >= 0:
 		next = uint32(q.Index)
-	case q.Kind == KindMDT && next > 0:
+	}
+	if q.Kind == KindMDT && next > 0 {
 		return targetKey{}, nil, status.Errorf(status.Refused, "the file system has its MDT already, and one is all it can have for now")
 	}
 	if next > wire.TargetIndexMax {

@@ -36,6 +36,8 @@ type Proving struct {
 	Enabled func() bool
 	// Withdraw takes all out of use that an outdated OST may lack, and returns when that is on disk.
 	Withdraw func(ctx context.Context, r Rollback) error
+	// FurtherMDTs, which may be nil, lists the indexes of the MDTs besides MDT 0. An outdated OST waits for the Withdraw of each. It must not wait.
+	FurtherMDTs func() []uint32
 	// Refused is called when an OST has shown that this unreplicated MDT must stop. The error wraps ErrOutdated.
 	Refused func(error)
 	// Host is the MDT's, as in Location.
@@ -279,14 +281,13 @@ func (o *OSP) prove(ctx context.Context) error {
 		o.set.notify()
 	}
 	if outdated { // Its position is not stored, so that the MDT's successor finds it outdated too.
-		err = o.clearRollback(ctx, reply)
-	} else {
-		positions.see(o.index, incarnation.FromWire(reply.Ost))
-		if reply.Ost.GetIncarnation() == stored.Incarnation && !wasOutdated {
-			return nil
-		}
-		err = positions.save(ctx)
+		return o.clearRollback(ctx, reply)
 	}
+	positions.see(o.index, incarnation.FromWire(reply.Ost))
+	if reply.Ost.GetIncarnation() == stored.Incarnation && !wasOutdated {
+		return nil
+	}
+	err = positions.save(ctx)
 	if err == nil {
 		wake(o.proofs.wake)
 	}
@@ -333,8 +334,27 @@ func (o *OSP) sendProve(ctx context.Context, m *wirepb.ProveRequest) (*wirepb.Pr
 	return reply, o.do(ctx, &rpc.Request{Op: wire.OpProve, Body: m, Reply: reply})
 }
 
-// clearRollback takes all out of use that the OST may lack, and then lets it serve the rest.
+// clearRollback takes all out of use that the OST may lack, and then lets it serve the rest. While the OST waits for other MDTs, each
+// exchange repeats only the second step.
 func (o *OSP) clearRollback(ctx context.Context, found *wirepb.ProveReply) error {
+	if !found.Cleared {
+		if err := o.withdraw(ctx, found); err != nil {
+			return err
+		}
+	}
+	request := &wirepb.ProveRequest{Rollback: found.Rollback, Cleared: true}
+	if further := o.set.o.Proving.FurtherMDTs; further != nil {
+		request.FurtherMdts = further()
+	}
+	reply, err := o.sendProve(ctx, request)
+	if err == nil && reply.Rollback == 0 {
+		wake(o.proofs.wake)
+	}
+	return err
+}
+
+// withdraw takes this MDT's objects out of use that an outdated OST may lack.
+func (o *OSP) withdraw(ctx context.Context, found *wirepb.ProveReply) error {
 	select {
 	case <-o.set.recovered: // Replays still change files.
 	case <-ctx.Done():
@@ -349,11 +369,7 @@ func (o *OSP) clearRollback(ctx context.Context, found *wirepb.ProveReply) error
 		return err
 	}
 	o.doubt()
-	if err := o.confirm(ctx); err != nil { // before new files take objects that the directory lacks
-		return err
-	}
-	_, err := o.sendProve(ctx, &wirepb.ProveRequest{Rollback: found.Rollback, Cleared: true})
-	return err
+	return o.confirm(ctx) // before new files take objects that the directory lacks
 }
 
 // currentWait bounds the wait of hasCurrent for an OST that is in recovery, or has just fallen silent.

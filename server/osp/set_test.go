@@ -49,6 +49,8 @@ type oss struct {
 	served sync.WaitGroup
 	every  time.Duration
 	stats  *stats.Registry
+
+	awaitsMDT bool
 }
 
 func newCluster(t testing.TB, count int, o osp.Options) *cluster {
@@ -86,7 +88,7 @@ func (c *cluster) startOST(i int) {
 	}
 	s.stats = stats.NewRegistry()
 	s.ost, err = ost.New(ctx10(c.t), ost.Options{
-		Name: fmt.Sprintf("strake-OST%04x", i), FSName: "strake", Device: s.device, CommitEvery: s.every, Stats: s.stats,
+		Name: fmt.Sprintf("strake-OST%04x", i), FSName: "strake", Device: s.device, CommitEvery: s.every, Stats: s.stats, AwaitMDT: s.awaitsMDT,
 	})
 	if err != nil {
 		c.t.Fatal(err)

@@ -1,7 +1,6 @@
 package ost
 
 import (
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -56,10 +55,16 @@ func (f *offer) open(objects []*wirepb.Object, preferred bool) <-chan bool {
 	return f.decisions
 }
 
-func (f *offer) list() []*wirepb.Object {
+// list returns the objects of one group. Another MDT would take them for objects without a file.
+func (f *offer) list(group uint32) (objects []*wirepb.Object) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Collect(maps.Values(f.objects))
+	for id, object := range f.objects {
+		if id.Group == group {
+			objects = append(objects, object)
+		}
+	}
+	return objects
 }
 
 func (f *offer) prefers(id fid.ObjectID) bool {

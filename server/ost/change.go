@@ -135,7 +135,7 @@ func (o *OST) serveFallocate(e *env.Env, x *target.Export, c *rpc.Call) error {
 }
 
 // serveSetattr gives an object another owner, unless a newer change has been there.
-func (o *OST) serveSetattr(e *env.Env, c *rpc.Call) error {
+func (o *OST) serveSetattr(e *env.Env, x *target.Export, c *rpc.Call) error {
 	sc := scratchOf(e)
 	m := &sc.setattr
 	m.Reset()
@@ -145,6 +145,9 @@ func (o *OST) serveSetattr(e *env.Env, c *rpc.Call) error {
 	}
 	id, err := objectOf(m.Object)
 	if err != nil {
+		return err
+	}
+	if err := checkGroup(x, id.Group); err != nil {
 		return err
 	}
 	transno, err := o.ofd.Objects.SetOwner(e, id, ofd.OwnerChange{

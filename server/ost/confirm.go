@@ -86,12 +86,12 @@ func (c *confirmations) await(ctx context.Context, ticket uint64) error {
 	}
 }
 
-// callMDT makes a round trip on the MDT's connection. An MDT that stores no positions could not tell, and is not called.
+// callMDT makes a round trip on the connection of MDT 0. An MDT that stores no positions could not tell, and is not called.
 func (o *OST) callMDT(ctx context.Context) error {
-	if o.standing.current().mdt.IsZero() {
+	if o.standing.of(firstGroup).mdt.IsZero() {
 		return nil
 	}
-	conn := o.limits.masterConn()
+	conn := o.mdts.first()
 	if conn == nil {
 		return status.NotConnected
 	}
@@ -107,7 +107,7 @@ func (o *OST) reportSyncs(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if conn := o.limits.masterConn(); conn != nil && !o.standing.current().mdt.IsZero() {
+		if conn := o.mdts.first(); conn != nil && !o.standing.of(firstGroup).mdt.IsZero() {
 			_ = conn.Callback(ctx, &rpc.Request{Op: wire.OpProve, Transno: wire.Transno(o.Newest())}) // The next poll tells the same.
 		}
 	}
@@ -119,8 +119,8 @@ const lastReportTime = 500 * time.Millisecond
 // ReportLastPosition tells the MDT how far an OST that is about to stop has come. Without that, a snapshot from after the MDT's
 // last poll would pass for current.
 func (o *OST) ReportLastPosition(ctx context.Context) {
-	conn := o.limits.masterConn()
-	if conn == nil || o.o.Device.Err() != nil || o.standing.current().mdt.IsZero() {
+	conn := o.mdts.first()
+	if conn == nil || o.o.Device.Err() != nil || o.standing.of(firstGroup).mdt.IsZero() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, lastReportTime)

@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/server/internal/ofd"
+	"github.com/strakefs/strake/server/target"
 )
 
 // Bounds of one request of the MDT: the time it takes, and the memory, stay small whatever it asks.
@@ -17,10 +18,13 @@ const (
 	DestroyMax = 16384
 )
 
-func (o *OST) servePrecreate(e *env.Env, c *rpc.Call) error {
+func (o *OST) servePrecreate(e *env.Env, x *target.Export, c *rpc.Call) error {
 	m := &scratchOf(e).precreate
 	m.Reset()
 	if err := c.Decode(m); err != nil {
+		return err
+	}
+	if err := checkGroup(x, m.Group); err != nil {
 		return err
 	}
 	if m.ListUpto != 0 {
@@ -44,12 +48,15 @@ func (o *OST) servePrecreate(e *env.Env, c *rpc.Call) error {
 	return nil
 }
 
-func (o *OST) serveDestroy(e *env.Env, c *rpc.Call) error {
+func (o *OST) serveDestroy(e *env.Env, x *target.Export, c *rpc.Call) error {
 	m := &scratchOf(e).destroy
 	ids := m.Ids[:0]
 	m.Reset()
 	m.Ids = ids
 	if err := c.Decode(m); err != nil {
+		return err
+	}
+	if err := checkGroup(x, m.Group); err != nil {
 		return err
 	}
 	if len(m.Ids) > DestroyMax {

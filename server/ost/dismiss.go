@@ -38,15 +38,15 @@ func (d *dismissals) report(damage ofd.Damage) {
 	}
 }
 
-// serve forgets the damaged history of the request's objects, and replies with others that have some.
-func (d *dismissals) serve(m *wirepb.HealRequest, r *wirepb.HealReply) {
+// serve forgets the damaged history of the request's objects, and replies with others of a group that have some.
+func (d *dismissals) serve(group uint32, m *wirepb.HealRequest, r *wirepb.HealReply) {
 	for _, o := range m.Dismissed {
 		key := scrub.Key{Kind: scrub.KindSnapshot, File: fileOf(o), Object: fid.ObjectID{Group: o.Group, ID: o.Id}}
 		d.remember(key)
 		d.ledger.Forget(key)
 	}
 	for _, entry := range d.ledger.Entries() {
-		if entry.Kind == scrub.KindSnapshot && len(r.DamagedHistory) < dismissPage {
+		if entry.Kind == scrub.KindSnapshot && entry.Object.At(0).Group == group && len(r.DamagedHistory) < dismissPage {
 			r.DamagedHistory = append(r.DamagedHistory, &wirepb.Object{
 				Group: entry.Object.Group, Id: entry.Object.ID, OwnerSeq: uint64(entry.File.Seq), OwnerOid: entry.File.OID,
 			})

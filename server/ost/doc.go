@@ -5,6 +5,7 @@
 // Words, besides those of package ofd (Lustre Operations Manual; parameters obdfilter.*):
 //
 //   - lockless: a request that names no lock of its sender; the OST takes a local one for as long as it runs.
+//   - group: the objects of one MDT, numbered by its index. A further MDT is any but MDT 0 (mdts.go).
 //   - epoch: orders the starts of an MDT. fence: the highest epoch of a group, with the uuid that has stated it (fence.go).
 //   - hold: a local lock that an MDT keeps across requests (hold.go). layout fence: see layoutfence.go.
 //   - shared hold: one whose range another OST may read, by showing its capability (share.go). fetch: that OST's read, and its write of the
@@ -15,6 +16,8 @@
 // Invariant: the sum of grants is never above half the free space when the last grant was given, less the reserve.
 //
 // Invariant: bytes of an object are read and changed for a request only under a lock: one of the sender's, checked, or a local one.
+//
+// Invariant: an MDT changes only objects of its group, reads only their bytes, and only their refusals, offers and damaged history are reported to it.
 //
 // Invariant: another OST has no export, and can only read under a shared hold. That read counts as a request of the hold's MDT.
 //

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -73,8 +74,13 @@ func (f Fence) admit(r *wirepb.ConnectRequest, connected bool) (next Fence, ok b
 
 // connectMDT is Connect for an MDT. Before it admits one, the fence is on disk and no request of an earlier MDT runs or will run.
 func (o *OST) connectMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest) (rpc.Session, *wirepb.ConnectReply, error) {
-	if r.Group >= ofd.MaxGroups || r.Epoch > epochMax {
+	if r.Group >= fid.MaxMDTs || r.Epoch > epochMax {
 		return nil, nil, status.Errorf(status.Protocol, "%s: an MDT of group %d with epoch %d", o.o.Name, r.Group, r.Epoch)
+	}
+	if r.Group != firstGroup { // Before OST.fencing, which MDT 0 needs for its verdict.
+		if err := o.awaitVerdict(ctx); err != nil {
+			return nil, nil, err
+		}
 	}
 	select {
 	case o.fencing <- struct{}{}:
@@ -86,14 +92,14 @@ func (o *OST) connectMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectR
 		return nil, nil, err
 	}
 	others := slices.DeleteFunc(o.t.Exports(), func(x *target.Export) bool {
-		return x.Kind != rpc.KindMDT || peerOf(x).group != r.Group || x.UUID == [16]byte(r.Uuid)
+		return x.Kind != rpc.KindMDT || x.Group != r.Group || x.UUID == [16]byte(r.Uuid)
 	})
 	decision, err := o.checkMDT(ctx, r, others)
 	if err != nil {
 		return nil, nil, err
 	}
 	if decision.Refuses() {
-		return fencedSession{}, &wirepb.ConnectReply{Verdict: decision.Verdict, Challenge: o.standing.current().mdt.Wire()}, nil
+		return fencedSession{}, &wirepb.ConnectReply{Verdict: decision.Verdict, Challenge: o.standing.of(r.Group).mdt.Wire()}, nil
 	}
 	old, err := o.loadFence(r, decision)
 	if err != nil {
@@ -130,7 +136,7 @@ func (o *OST) loadFence(r *wirepb.ConnectRequest, d incarnation.Decision) (Fence
 		return Fence{}, fmt.Errorf("ost: %s: reading the epoch of its MDT: %w", o.o.Name, err)
 	}
 	f, sound := DecodeFence(key, v)
-	if sound && !f.Replicated && isReplicated(r) && d.Descends && !o.standing.current().mdt.IsZero() {
+	if sound && !f.Replicated && isReplicated(r) && d.Descends && !o.standing.of(r.Group).mdt.IsZero() {
 		return Fence{}, nil // A snapshot of the first MDS may have raised the epoch before another OST refused it.
 	}
 	if !sound && !o.isLatest(r, d) {
@@ -145,7 +151,7 @@ func (o *OST) isLatest(r *wirepb.ConnectRequest, d incarnation.Decision) bool {
 	if r.Proof.GetTakesOver() {
 		return true
 	}
-	if !o.standing.current().mdt.IsZero() {
+	if !o.standing.of(r.Group).mdt.IsZero() {
 		return d.Descends
 	}
 	hasExport := slices.ContainsFunc(o.t.Exports(), func(x *target.Export) bool { return x.Kind == rpc.KindMDT && x.UUID == [16]byte(r.Uuid) })

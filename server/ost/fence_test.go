@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
@@ -22,12 +23,13 @@ type mdtStart struct {
 	group      uint32
 	replicated bool
 	proof      *wirepb.Proof
+	callback   func(*env.Env, *rpc.Call) error
 }
 
 // connectAs connects an MDT that ignores a refusal in the reply, and sends its requests all the same.
 func (n *node) connectAs(s mdtStart) (*peer, error) {
-	p := &peer{n: n, i: must(rpc.NewImport(rpc.ImportOptions{
-		Transport: n.pipe, Addresses: []string{"oss"}, FSName: "strake", Target: name, UUID: [16]byte{s.uuid}, Kind: rpc.KindMDT,
+	p := &peer{n: n, group: s.group, i: must(rpc.NewImport(rpc.ImportOptions{
+		Transport: n.pipe, Addresses: []string{"oss"}, FSName: "strake", Target: name, UUID: [16]byte{s.uuid}, Kind: rpc.KindMDT, Callback: s.callback,
 		PrepareConnect: func(r *wirepb.ConnectRequest) {
 			r.Proof = s.proof
 			if r.Epoch, r.Group = s.epoch, s.group; s.replicated {

@@ -118,25 +118,29 @@ func (h handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 		if x.Kind != rpc.KindMDT {
 			return status.Errorf(status.Perm, "%s: %v is for metadata targets", h.o.o.Name, c.Header.Op)
 		}
-		return h.serveMDT(e, c)
+		return h.serveMDT(e, x, c)
 	}
 	return status.Errorf(status.NotSupport, "%s: %v is no operation of an OST", h.o.o.Name, c.Header.Op)
 }
 
-func (h handler) serveMDT(e *env.Env, c *rpc.Call) error {
+func (h handler) serveMDT(e *env.Env, x *target.Export, c *rpc.Call) error {
+	concernsAllGroups := c.Header.Op == wire.OpSnapshot || c.Header.Op == wire.OpQuotaSlave
+	if concernsAllGroups && x.Group != firstGroup {
+		return status.Errorf(status.Perm, "%s: %v is for MDT 0", h.o.o.Name, c.Header.Op)
+	}
 	switch c.Header.Op {
 	case wire.OpObjectSetattr:
-		return h.o.serveSetattr(e, c)
+		return h.o.serveSetattr(e, x, c)
 	case wire.OpPrecreate:
-		return h.o.servePrecreate(e, c)
+		return h.o.servePrecreate(e, x, c)
 	case wire.OpProve:
-		return h.serveProve(e, c)
+		return h.serveProve(e, x, c)
 	case wire.OpSnapshot:
 		return h.o.versions.serveSnapshot(e, c, h.o.t.Recovering())
 	case wire.OpQuotaSlave:
 		return h.o.limits.serve(e, c)
 	}
-	return h.o.serveDestroy(e, c)
+	return h.o.serveDestroy(e, x, c)
 }
 
 // ExportGone implements target.Handler.

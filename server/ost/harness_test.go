@@ -126,6 +126,7 @@ type peer struct {
 	n       *node
 	i       *rpc.Import
 	granted uint64
+	group   uint32 // of an MDT
 	// ost is the one that it has connected to.
 	ost *ost.OST
 }
@@ -184,7 +185,7 @@ func object(id uint64) *wirepb.Object {
 
 func (p *peer) precreate(upto uint64) (uint64, error) {
 	r := &wirepb.PrecreateReply{}
-	_, err := p.do(wire.OpPrecreate, &wirepb.PrecreateRequest{Upto: upto}, r, nil)
+	_, err := p.do(wire.OpPrecreate, &wirepb.PrecreateRequest{Group: p.group, Upto: upto}, r, nil)
 	return r.Last, err
 }
 

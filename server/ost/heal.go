@@ -30,9 +30,9 @@ type healing struct {
 	envs            sync.Pool
 
 	mu        sync.Mutex
-	evictions uint64             // guarded by mu
-	calmSince time.Duration      // after started; guarded by mu
-	refusals  map[fid.FID]uint32 // guarded by mu
+	evictions uint64                          // guarded by mu
+	calmSince time.Duration                   // after started; guarded by mu
+	refusals  [fid.MaxMDTs]map[fid.FID]uint32 // by group; guarded by mu
 }
 
 // noteEviction counts a client that may have written other copies and not those here. Call it before its locks go to others.
@@ -59,11 +59,14 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 	if err := c.Decode(m); err != nil {
 		return err
 	}
+	if err := checkGroupsOfHeal(x, m); err != nil {
+		return err
+	}
 	switch {
 	case m.Verb == wirepb.HealRequest_STATE:
 		r.ObjectBytes = o.limits.objectBytes()
-		r.Refusals = h.takeRefusals()
-		r.Offer = o.offer.list()
+		r.Refusals = h.takeRefusals(x.Group)
+		r.Offer = o.offer.list(x.Group)
 	case r.Recovering:
 		return status.Errorf(status.Again, "%s is in recovery", o.o.Name)
 	case m.Verb == wirepb.HealRequest_COMMIT:
@@ -73,7 +76,7 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 		e.WillWait()
 		err = o.scrub.dismissUnread(c.Context(), m)
 	case m.Verb == wirepb.HealRequest_DISMISS:
-		o.scrub.dismissals.serve(m, r)
+		o.scrub.dismissals.serve(x.Group, m, r)
 	case m.Verb == wirepb.HealRequest_RELEASE:
 		peerOf(x).releaseHold(m.Hold)
 	case m.Verb == wirepb.HealRequest_AGE, m.Verb == wirepb.HealRequest_DIGEST_OUTDATED,
@@ -97,6 +100,19 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 	r.CalmNsec = uint64(uptime - h.calmSince)
 	c.Reply = r
 	return err
+}
+
+// checkGroupsOfHeal is checkGroup for each object of this OST that a request names.
+func checkGroupsOfHeal(x *target.Export, m *wirepb.HealRequest) error {
+	for _, object := range m.Dismissed {
+		if err := checkGroup(x, object.Group); err != nil {
+			return err
+		}
+	}
+	if m.Object == nil {
+		return nil
+	}
+	return checkGroup(x, m.Object.Group)
 }
 
 // healObject serves the verbs that name an object.

@@ -17,7 +17,7 @@ import (
 
 // This file keeps layout fences. An object's fence is the lowest layout generation under which a client may begin to write it.
 
-// refusalsMax bounds the refusals that wait for the MDT. A client that is left out is refused again, and noted then.
+// refusalsMax bounds the refusals that wait for one MDT. A client that is left out is refused again, and noted then.
 const refusalsMax = 1024
 
 // admitLock is lockd.Options.AdmitWriter.
@@ -30,30 +30,33 @@ func (o *OST) admitLock(e *env.Env, cl *lockd.Client, id ldlm.ResID, gen uint32)
 		// This client knows one copy only. A mover that misses its fence starts again.
 		return status.Of(target.Status(o.ofd.Objects.RemoveFence(e, id.Object())))
 	}
-	o.healing.noteRefusal(file, fence)
+	o.healing.noteRefusal(id.Object().Group, file, fence)
 	return status.Stale
 }
 
 // noteRefusal keeps a refusal for the MDT, which raises the file's generation if that is itself below the fence, as after a restore.
-func (h *healing) noteRefusal(file fid.FID, fence uint32) {
+func (h *healing) noteRefusal(group uint32, file fid.FID, fence uint32) {
+	if group >= fid.MaxMDTs {
+		return
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.refusals == nil {
-		h.refusals = map[fid.FID]uint32{}
+	if h.refusals[group] == nil {
+		h.refusals[group] = map[fid.FID]uint32{}
 	}
-	if len(h.refusals) < refusalsMax {
-		h.refusals[file] = max(h.refusals[file], fence)
+	if len(h.refusals[group]) < refusalsMax {
+		h.refusals[group][file] = max(h.refusals[group][file], fence)
 	}
 	h.news.Add(1)
 }
 
-func (h *healing) takeRefusals() (list []*wirepb.FenceRefusal) {
+func (h *healing) takeRefusals(group uint32) (list []*wirepb.FenceRefusal) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for file, fence := range h.refusals {
+	for file, fence := range h.refusals[group] {
 		list = append(list, &wirepb.FenceRefusal{Seq: uint64(file.Seq), Oid: file.OID, Fence: fence})
 	}
-	h.refusals = nil
+	h.refusals[group] = nil
 	return list
 }
 

@@ -32,7 +32,6 @@ type peer struct {
 	grants
 	locks *lockd.Client // nil for those who get no locks: all but client mounts
 	quota *qsd.Client   // nil as locks
-	group uint32        // of an MDT; guarded by OST.fencing
 	// ticket is that of a client's connection: see confirmations.
 	ticket atomic.Uint64
 	// urgedAt is when the client has last said that the MDT is waiting for its requests; nil for never.
@@ -78,6 +77,7 @@ func (o *OST) newExport(x *target.Export) {
 }
 
 func (o *OST) connected(x *target.Export, conn *rpc.Conn) {
+	o.mdts.join(x, conn)
 	o.limits.join(x, conn)
 	if p := peerOf(x); p.locks != nil {
 		p.locks.Connected(conn)
@@ -85,7 +85,7 @@ func (o *OST) connected(x *target.Export, conn *rpc.Conn) {
 }
 
 func (o *OST) disconnected(x *target.Export, conn *rpc.Conn) {
-	o.limits.leave(conn)
+	o.mdts.leave(x, conn)
 	if p := peerOf(x); p.locks != nil {
 		p.locks.Disconnected(conn)
 	}
@@ -181,6 +181,9 @@ type wanted struct {
 func (o *OST) lock(ctx context.Context, e *env.Env, x *target.Export, w wanted) error {
 	a := &scratchOf(e).access
 	p := peerOf(x)
+	if err := checkGroup(x, w.id.Group); err != nil {
+		return err
+	}
 	if w.lock != 0 && x.Kind == rpc.KindMDT {
 		return o.useHold(a, p, w)
 	}

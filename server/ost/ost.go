@@ -122,8 +122,8 @@ type OST struct {
 	standing      standing
 	confirmations *confirmations
 	syncBegun     chan struct{} // see reportSyncs; capacity 1
-	// mdtPolls counts the MDT's STATFS requests. baselineDue is the uptime from which an idle OST stores a baseline again.
-	mdtPolls    atomic.Uint64
+	mdts          mdtLinks
+	// baselineDue is the uptime from which an idle OST stores a baseline again.
 	baselineDue atomic.Int64
 	polling     atomic.Bool // takePoll runs
 	// degraded is an administrator's word, or that of a script which watches the disks: new files are to avoid the OST.
@@ -235,10 +235,10 @@ func open(o Options) (*OST, error) {
 	s.inspector.Stat = func(group uint32, ids []uint64, fn func(int, bool, int64, int64)) error {
 		return Stat(o.Device.Objects(), group, ids, fn)
 	}
-	s.limits.init(o)
+	s.limits.init(o, s.mdts.first)
 	s.permits.init(o)
 	s.space.init(o.Device)
-	s.reclaimer = reclaimer{space: &s.space, master: s.limits.masterConn}
+	s.reclaimer = reclaimer{space: &s.space, mdts: &s.mdts}
 	s.tunables.WriteCacheMiB.Store(defaultCachedMiB)
 	s.tunables.ReadCacheMiB.Store(defaultCachedMiB)
 

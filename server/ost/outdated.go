@@ -36,6 +36,6 @@ func (o *OST) registerOutdated(base string) {
 	const help = "Set to accept, it serves the old contents of objects that a rollback of the OST has left outdated. " +
 		"With prefer they also win where it is not known which of two outdated copies is newer."
 	o.o.Stats.Command(base+"outdated", help, accept)
-	baseline := func() int64 { return int64(o.standing.current().Baseline) }
+	baseline := func() int64 { return int64(o.standing.of(firstGroup).Baseline) }
 	o.o.Stats.Func(base+"baseline", "The MDT's transno up to which the data directory has the data of all closed files.", baseline)
 }

@@ -27,7 +27,7 @@ func (h handler) serveMDTStatfs(e *env.Env, x *target.Export, c *rpc.Call) error
 		return err
 	}
 	if len(m.Polls) == 0 || o.o.Neighbour == nil {
-		o.mdtPolls.Add(1)
+		o.mdts[x.Group].polls.Add(1)
 		return h.serveStatfs(e, c)
 	}
 	if len(m.Polls) > wire.StatfsOSTsMax {
@@ -77,11 +77,11 @@ func (h handler) takePoll(relay target.Relay, p *wirepb.OstPoll) (result *wirepb
 		if x.Kind != rpc.KindMDT || p.Prove.GetRollback() != 0 {
 			return
 		}
-		o.mdtPolls.Add(1)
+		o.mdts[x.Group].polls.Add(1)
 		r := &wirepb.OstPolled{Index: p.Index, Space: new(wirepb.StatfsReply)}
 		err := o.fillStatfs(r.Space)
 		if err == nil && p.Prove != nil {
-			r.Prove, err = o.prove(p.Prove)
+			r.Prove, err = o.prove(x.Group, p.Prove)
 			r.Transno = o.Newest()
 		}
 		if err == nil {

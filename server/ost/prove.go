@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/incarnation"
+	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -20,8 +21,6 @@ import (
 // This file serves the requests by which the OST proves that it is current: see package incarnation.
 
 const (
-	// provingGroup is that of the MDT which stores the OSTs' positions.
-	provingGroup = 0
 	// admissionWait is how long a client's CONNECT waits for the OST's admission before the client is told to try again.
 	admissionWait = 2 * time.Second
 	// unconfirmedAfter is when a missing admission becomes the OST's state.
@@ -47,9 +46,9 @@ func (o *OST) unconfirmed() bool {
 	}
 }
 
-// saveStanding publishes the standing. baseline is as for standing.Put.
-func (o *OST) saveStanding(baseline uint64) (store.Transno, error) {
-	n, err := o.ofd.Committer.PublishHistory(baseline)
+// saveStanding publishes the standing. baselines is as for standing.Put.
+func (o *OST) saveStanding(baselines ofd.Baselines) (store.Transno, error) {
+	n, err := o.ofd.Committer.PublishHistory(baselines)
 	return n, target.Status(err)
 }
 
@@ -65,29 +64,27 @@ func (o *OST) forgotReplies(r *wirepb.ConnectRequest) bool {
 
 // checkMDT decides on the proof in an MDT's CONNECT. others are the exports of other starts of that MDT.
 func (o *OST) checkMDT(ctx context.Context, r *wirepb.ConnectRequest, others []*target.Export) (d incarnation.Decision, err error) {
-	if r.Group != provingGroup {
-		return d, nil
-	}
 	if r.Proof == nil {
-		if !o.standing.current().mdt.IsZero() {
+		if !o.standing.of(r.Group).mdt.IsZero() {
 			err = status.Errorf(status.Refused, "%s has served a newer version of this MDT, so this one is from before the upgrade: stop it", o.o.Name)
 		}
 		return d, err
 	}
-	d = o.standing.checkProof(r.Proof, isReplicated(r), o.forgotReplies(r))
-	// A group's leader needs no such test: only one replica can commit a new start.
-	if !d.Refuses() && !isReplicated(r) && !r.Proof.TakesOver && o.isPolled(ctx, others) {
+	d = o.standing.checkProof(r.Group, r.Proof, isReplicated(r), o.forgotReplies(r))
+	// A replicated MDT needs no such test: only one replica can commit a new start.
+	if !d.Refuses() && !isReplicated(r) && !r.Proof.TakesOver && o.isPolled(ctx, r.Group, others) {
 		d.Verdict = wirepb.ConnectReply_MDT_DUPLICATE
 	}
 	return d, ctx.Err()
 }
 
 // isPolled waits to see whether one of the exports belongs to an MDT that still runs. A connection alone may be that of a host without power.
-func (o *OST) isPolled(ctx context.Context, exports []*target.Export) bool {
+func (o *OST) isPolled(ctx context.Context, group uint32, exports []*target.Export) bool {
 	ctx, cancel := context.WithTimeout(ctx, duplicateWait)
 	defer cancel()
-	enough := o.mdtPolls.Load() + 2 // One may have been on its way.
-	for o.mdtPolls.Load() < enough {
+	polls := &o.mdts[group].polls
+	enough := polls.Load() + 2 // One may have been on its way.
+	for polls.Load() < enough {
 		if ctx.Err() != nil || !slices.ContainsFunc(exports, (*target.Export).Connected) {
 			return false
 		}
@@ -98,19 +95,19 @@ func (o *OST) isPolled(ctx context.Context, exports []*target.Export) bool {
 
 // acceptMDT connects an MDT that has passed the fence, and returns when the fence and the standing are on disk.
 func (o *OST) acceptMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest, d incarnation.Decision) (rpc.Session, *wirepb.ConnectReply, error) {
-	was := o.standing.current()
+	was := o.standing.of(r.Group)
 	if d.Verdict != wirepb.ConnectReply_NONE {
-		o.standing.accept(r.Proof, isReplicated(r), d)
+		o.standing.accept(r.Group, r.Proof, isReplicated(r), d)
 	}
 	if was.Rollback == 0 && o.standing.outdated.Load() {
 		o.announceOutdated("the MDT")
 	}
-	if was.historyLost && o.o.AwaitMDT && !o.standing.outdated.Load() {
+	if r.Group == firstGroup && was.historyLost && o.o.AwaitMDT && !o.standing.outdated.Load() {
 		if err := o.skipLostHistory(ctx, 0); err != nil {
 			return nil, nil, err
 		}
 	}
-	stored, err := o.saveStanding(0)
+	stored, err := o.saveStanding(ofd.Baselines{})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -118,7 +115,6 @@ func (o *OST) acceptMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRe
 	if err != nil {
 		return nil, nil, err
 	}
-	peerOf(session.(*target.Export)).group = r.Group
 	if err := o.o.Device.WaitCommitted(ctx, stored); err != nil {
 		session.Disconnected(conn)
 		return nil, nil, target.Status(err)
@@ -127,7 +123,7 @@ func (o *OST) acceptMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRe
 	if o.standing.outdated.Load() {
 		reply.Verdict = wirepb.ConnectReply_OST_OUTDATED
 	}
-	if r.Group == provingGroup && r.Proof.GetMdt() == nil { // This MDT stores no positions.
+	if r.Group == firstGroup && r.Proof.GetMdt() == nil { // This MDT stores no positions.
 		o.standing.admit()
 	}
 	return session, reply, nil
@@ -161,12 +157,8 @@ func (o *OST) admitClient(ctx context.Context, conn *rpc.Conn, r *wirepb.Connect
 	if err := o.t.CheckConnect(r); err != nil {
 		return err
 	}
-	select {
-	case <-o.standing.admission():
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(admissionWait):
-		return o.errNotAdmitted()
+	if err := o.awaitAdmission(ctx); err != nil {
+		return err
 	}
 	if r.Bulk || r.Kind != rpc.KindClient {
 		return nil
@@ -183,12 +175,33 @@ func (o *OST) admitClient(ctx context.Context, conn *rpc.Conn, r *wirepb.Connect
 		return status.Errorf(status.Refused, "%s is older than this client has seen it: if the servers were put back on purpose, mount again", o.o.Name)
 	}
 	o.announceOutdated("a client")
-	n, err := o.saveStanding(0)
+	n, err := o.saveStanding(ofd.Baselines{})
 	if err != nil {
 		return err
 	}
 	o.o.Device.Hasten(n)
 	return o.errNotAdmitted()
+}
+
+// awaitAdmission returns nil if the OST is admitted within admissionWait.
+func (o *OST) awaitAdmission(ctx context.Context) error {
+	select {
+	case <-o.standing.admission():
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(admissionWait):
+		return o.errNotAdmitted()
+	}
+}
+
+// awaitVerdict returns nil when the directory is known to be current or outdated, so that a further MDT may connect. That MDT cannot tell by
+// itself: it may have been down during an incarnation that the directory lacks, and its healer would then copy old bytes.
+func (o *OST) awaitVerdict(ctx context.Context) error {
+	if o.standing.outdated.Load() {
+		return nil
+	}
+	return o.awaitAdmission(ctx)
 }
 
 func (o *OST) errNotAdmitted() error {
@@ -221,7 +234,7 @@ func (o *OST) retireClients() {
 	}
 }
 
-func (h handler) serveProve(e *env.Env, c *rpc.Call) error {
+func (h handler) serveProve(e *env.Env, x *target.Export, c *rpc.Call) error {
 	o := h.o
 	var m wirepb.ProveRequest
 	if err := c.Decode(&m); err != nil {
@@ -229,11 +242,11 @@ func (h handler) serveProve(e *env.Env, c *rpc.Call) error {
 	}
 	if m.Rollback != 0 {
 		e.WillWait()
-		if err := o.serveRollback(c.Context(), e, &m); err != nil {
+		if err := o.serveRollback(c.Context(), e, x, &m); err != nil {
 			return err
 		}
 	}
-	reply, err := o.prove(&m)
+	reply, err := o.prove(x.Group, &m)
 	if err != nil {
 		return err
 	}
@@ -242,19 +255,19 @@ func (h handler) serveProve(e *env.Env, c *rpc.Call) error {
 	return nil
 }
 
-// prove exchanges positions with the MDT.
-func (o *OST) prove(m *wirepb.ProveRequest) (*wirepb.ProveReply, error) {
-	if m.Ost.GetIncarnation() == o.t.Instance() {
+// prove exchanges positions with the MDT of a group.
+func (o *OST) prove(group uint32, m *wirepb.ProveRequest) (*wirepb.ProveReply, error) {
+	if group == firstGroup && m.Ost.GetIncarnation() == o.t.Instance() {
 		o.standing.admit()
 	}
 	if m.Mdt != nil {
-		if err := o.followMDT(incarnation.FromWire(m.Mdt)); err != nil {
+		if err := o.followMDT(group, incarnation.FromWire(m.Mdt)); err != nil {
 			return nil, err
 		}
 	}
-	state := o.standing.current()
+	state := o.standing.of(group)
 	at := o.statePosition()
-	return &wirepb.ProveReply{Ost: at.Wire(), Rollback: state.Rollback, Baseline: state.Baseline}, nil
+	return &wirepb.ProveReply{Ost: at.Wire(), Rollback: state.Rollback, Baseline: state.Baseline, Cleared: state.cleared}, nil
 }
 
 // position is the transno up to which this start is on disk.
@@ -268,35 +281,44 @@ func (o *OST) statePosition() incarnation.Position {
 }
 
 // followMDT takes the MDT's position. It stores a new incarnation at once, and a new baseline if no commit is coming that would.
-func (o *OST) followMDT(at incarnation.Position) error {
-	was := o.standing.current()
-	o.standing.follow(at, !o.t.Recovering())
+func (o *OST) followMDT(group uint32, at incarnation.Position) error {
+	was := o.standing.of(group)
+	o.standing.follow(group, at, !o.t.Recovering())
 	if at.Incarnation != was.mdt.Incarnation {
-		_, err := o.saveStanding(0)
+		_, err := o.saveStanding(ofd.Baselines{})
 		return err
 	}
-	baseline := o.standing.NextBaseline() // Read first: the writes that it vouches for then have their transnos.
+	baselines := o.standing.NextBaselines() // Read first: the writes that they vouch for then have their transnos.
 	idle := o.Newest() <= o.position()
 	uptime := time.Since(o.healing.started)
-	if !idle || baseline <= was.Baseline || uptime < time.Duration(o.baselineDue.Load()) {
+	if !idle || baselines[group] <= was.Baseline || uptime < time.Duration(o.baselineDue.Load()) {
 		return nil
 	}
 	o.baselineDue.Store(int64(uptime + idleBaselineEvery))
-	_, err := o.saveStanding(baseline)
+	_, err := o.saveStanding(baselines)
 	return err
 }
 
-// serveRollback takes the MDT's findings about an outdated directory, and returns when they are on disk.
-func (o *OST) serveRollback(ctx context.Context, e *env.Env, m *wirepb.ProveRequest) error {
-	if m.Rollback != o.standing.current().Rollback {
+// serveRollback takes an MDT's findings about an outdated directory, and returns when they are on disk.
+//
+// Only MDT 0 ends the rollback, and names the MDTs to wait for: an old data directory does not know the MDTs that have joined since.
+func (o *OST) serveRollback(ctx context.Context, e *env.Env, x *target.Export, m *wirepb.ProveRequest) error {
+	if m.Rollback != o.standing.of(x.Group).Rollback {
 		return status.Errorf(status.Stale, "%s is not in the state that the MDT has examined", o.o.Name)
 	}
 	for _, object := range m.Outdated {
+		if err := checkGroup(x, object.GetObject().GetGroup()); err != nil {
+			return err
+		}
 		if err := o.markOutdated(e, object); err != nil {
 			return target.Status(err)
 		}
 	}
-	if !m.Cleared {
+	if m.Cleared {
+		o.standing.noteCleared(x.Group, m.Rollback)
+	}
+	ends := m.Cleared && x.Group == firstGroup && o.standing.isClearedBy(m.FurtherMdts)
+	if !ends {
 		return target.Status(o.o.Device.WaitCommitted(ctx, o.o.Device.Last()))
 	}
 	o.retireClients() // One may have passed the gate just before it closed.
@@ -312,7 +334,7 @@ func (o *OST) skipLostHistory(ctx context.Context, rollback uint64) error {
 		return err
 	}
 	o.standing.forgive(floor, rollback)
-	n, err := o.saveStanding(0)
+	n, err := o.saveStanding(ofd.Baselines{})
 	if err != nil {
 		return err
 	}

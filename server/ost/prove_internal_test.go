@@ -59,7 +59,7 @@ func TestWritesAfterARollbackWithMemoryDoNotHideIt(t *testing.T) {
 	s.noteStated(100)
 	for seen, want := range map[uint64]wirepb.ConnectReply_Verdict{100: wirepb.ConnectReply_CURRENT, 200: wirepb.ConnectReply_OST_OUTDATED} {
 		proof := &wirepb.Proof{Ost: &wirepb.Position{Incarnation: 7, Committed: seen}}
-		if got := s.checkProof(proof, false, false).Verdict; got != want {
+		if got := s.checkProof(firstGroup, proof, false, false).Verdict; got != want {
 			t.Errorf("the MDT has seen transno %d: got %v, want %v", seen, got, want)
 		}
 	}

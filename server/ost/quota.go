@@ -35,11 +35,12 @@ type limits struct {
 	kv    store.KV
 	book  *quota.Book
 	slave *qsd.Slave
+	// master returns the connection of the quota master, or nil.
+	master func() *rpc.Conn
 
 	mu     sync.Mutex
-	env    *env.Env  // of the table's transactions; guarded by mu
-	master *rpc.Conn // of the metadata target that is the quota master; guarded by mu
-	serial uint64    // the highest that the slave was given; guarded by mu
+	env    *env.Env // of the table's transactions; guarded by mu
+	serial uint64   // the highest that the slave was given; guarded by mu
 }
 
 // noteSerial notes a serial of the master, and returns the highest so far. The next master continues above that, whatever its clock says.
@@ -51,7 +52,8 @@ func (l *limits) noteSerial(serial uint64) uint64 {
 }
 
 // init makes the slave. It knows no limits before start.
-func (l *limits) init(o Options) {
+func (l *limits) init(o Options, master func() *rpc.Conn) {
+	l.master = master
 	l.kv = o.Device
 	l.env = env.New()
 	l.book = quota.NewBook(func(a *quota.Account) { l.slave.Opened(a) })
@@ -92,16 +94,9 @@ func (l *limits) save(id quota.ID, limited bool) error {
 	return err
 }
 
-// masterConn is the MDT's connection, or nil.
-func (l *limits) masterConn() *rpc.Conn {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.master
-}
-
 // askMaster calls the quota master over the connection that it has made.
 func (l *limits) askMaster(ctx context.Context, m *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error {
-	conn := l.masterConn()
+	conn := l.master()
 	if conn == nil {
 		return status.NotConnected
 	}
@@ -110,38 +105,25 @@ func (l *limits) askMaster(ctx context.Context, m *wirepb.QuotaAsk, r *wirepb.Qu
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.master != conn { // Its successor has not been told of this reply's serial.
+	if l.master() != conn { // Its successor has not been told of this reply's serial.
 		return status.NotConnected
 	}
 	l.serial = max(l.serial, r.Serial)
 	return nil
 }
 
-// join enters an export's connection where quota has to call it: a client's for what it may gather, the master's for shares.
+// join enters a client's connection, over which quota recalls what the client may gather.
 func (l *limits) join(x *target.Export, conn *rpc.Conn) {
 	p := peerOf(x)
-	switch {
-	case p.quota != nil:
-		p.quota.Connected(func(ctx context.Context, m *wirepb.QuotaRecall) error {
-			if x.Member().Policy().MapsAny() { // It knows the ids by other numbers, or by none.
-				m = &wirepb.QuotaRecall{Epoch: m.Epoch, All: true}
-			}
-			return conn.Callback(ctx, &rpc.Request{Op: wire.OpQuotaRecall, Body: m})
-		})
-	case x.Kind == rpc.KindMDT:
-		l.mu.Lock()
-		l.master = conn
-		l.mu.Unlock()
+	if p.quota == nil {
+		return
 	}
-}
-
-// leave forgets a connection.
-func (l *limits) leave(conn *rpc.Conn) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.master == conn {
-		l.master = nil
-	}
+	p.quota.Connected(func(ctx context.Context, m *wirepb.QuotaRecall) error {
+		if x.Member().Policy().MapsAny() { // It knows the ids by other numbers, or by none.
+			m = &wirepb.QuotaRecall{Epoch: m.Epoch, All: true}
+		}
+		return conn.Callback(ctx, &rpc.Request{Op: wire.OpQuotaRecall, Body: m})
+	})
 }
 
 // admitSpan lets a span of an object be written or allocated, whose owner is w if it has none yet; their caller still

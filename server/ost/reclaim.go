@@ -3,6 +3,8 @@ package ost
 import (
 	"context"
 	"errors"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
@@ -16,21 +18,32 @@ import (
 // reclaimLimit bounds the wait of a write for the MDT to purge its trash. The writer's lock may be wanted meanwhile.
 const reclaimLimit = 15 * time.Second
 
-// reclaimer makes room for a change by having the MDT purge its trash.
+// reclaimer makes room for a change by having the MDTs purge their trash.
 type reclaimer struct {
-	space  *space
-	master func() *rpc.Conn // the MDT's connection, or nil
+	space *space
+	mdts  *mdtLinks
 }
 
-// reclaim has the MDT purge its trash, and reports whether need bytes were free and promised to nobody afterwards.
+// reclaim has the MDTs purge their trash, and reports whether need bytes were free and promised to nobody afterwards.
+// It asks all at once, so that a silent one does not keep the others' trash from giving way.
 func (r reclaimer) reclaim(ctx context.Context, e *env.Env, need uint64) bool {
 	e.WillWait()
 	ctx, cancel := context.WithTimeout(ctx, reclaimLimit)
 	defer cancel()
-	conn := r.master()
 	granted, _ := r.space.sums()
 	m := &wirepb.ReclaimRequest{AvailBytes: min(need, 1<<62) + uint64(granted)}
-	return conn != nil && conn.Callback(ctx, &rpc.Request{Op: wire.OpReclaim, Body: m}) == nil
+	var hasRoom atomic.Bool
+	var calls sync.WaitGroup
+	for _, conn := range r.mdts.all() {
+		calls.Go(func() {
+			if conn.Callback(ctx, &rpc.Request{Op: wire.OpReclaim, Body: m}) == nil {
+				hasRoom.Store(true)
+				cancel()
+			}
+		})
+	}
+	calls.Wait()
+	return hasRoom.Load()
 }
 
 // admit repeats try, which asks for need bytes, as long as the trash gives way: other writers may take the room first.

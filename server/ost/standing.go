@@ -1,109 +1,43 @@
 package ost
 
 import (
-	"encoding/binary"
+	"cmp"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 
-	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/incarnation"
 	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/store"
 )
 
-// Standing is what an OST stores beside its history to tell whether it and its MDT are current: see package incarnation. Its record is in
-// the meta table, under "standing". All numbers are big-endian:
-//
-//	 0   1  version, 1
-//	 1   1  flags: 1 the history is lost, 2 the MDT is replicated
-//	 2   8  Rollback
-//	10   8  Baseline
-//	18  16  the MDT's incarnation and transno
-//	34   8  the MDT's last restore
-type Standing struct {
-	// Rollback is a random number while the directory is outdated, and 0 otherwise.
-	Rollback uint64
-	// Baseline is the MDT's transno up to which the directory has all file data.
-	Baseline uint64
-
-	mdt incarnation.MDT
-	// historyLost says that the database has lost records while the object files stayed. See standing.containsLocked.
-	historyLost bool
-}
-
-const (
-	standingKey         = "standing"
-	standingSize        = 42
-	standingHistoryLost = 1
-	standingReplicated  = 2
-)
-
-func (s Standing) encode() []byte {
-	v := []byte{tableVersion, 0}
-	if s.historyLost {
-		v[1] |= standingHistoryLost
-	}
-	if s.mdt.Replicated {
-		v[1] |= standingReplicated
-	}
-	for _, n := range []uint64{s.Rollback, s.Baseline, s.mdt.Incarnation, s.mdt.Committed, s.mdt.Restore} {
-		v = binary.BigEndian.AppendUint64(v, n)
-	}
-	return v
-}
-
-// DecodeStanding reads a record of the meta table, if it is the standing.
-func DecodeStanding(k, v []byte) (Standing, bool) {
-	if string(k) != standingKey || len(v) != standingSize || v[0] != tableVersion {
-		return Standing{}, false
-	}
-	mdt := incarnation.MDT{
-		Position:   incarnation.Position{Incarnation: number(v, 18), Committed: number(v, 26)},
-		Restore:    number(v, 34),
-		Replicated: v[1]&standingReplicated != 0,
-	}
-	return Standing{Rollback: number(v, 2), Baseline: number(v, 10), mdt: mdt, historyLost: v[1]&standingHistoryLost != 0}, true
-}
-
-// LastMDT returns the MDT that a stopped OST has served last, or the zero value if that cannot be read.
-func LastMDT(kv store.KV) incarnation.MDT {
-	v, _ := kv.Get(env.New(), ofd.TableMeta, []byte(standingKey))
-	s, _ := DecodeStanding([]byte(standingKey), v)
-	return s.mdt
-}
-
-// StoredHistory returns RegisterRequest.history for an OST's device.
-func StoredHistory(kv store.KV) []*wirepb.Position {
-	lost := false
-	history, err := incarnation.Load(kv, ofd.TableMeta, func(k, v []byte) {
-		if s, ok := DecodeStanding(k, v); ok {
-			lost = s.historyLost
-		}
-	})
-	if err != nil || lost {
-		return nil
-	}
-	return history.Wire()
+// mdtStanding is the part of a standing that belongs to one MDT. The transnos of different MDTs are unrelated.
+type mdtStanding struct {
+	// last is the start that was served last, as it is stored. connected is the one that was accepted last.
+	last, connected incarnation.MDT
+	// baseline is the stored one, and atStart the one that this incarnation of the OST has found.
+	baseline, atStart uint64
+	// offered is the next baseline, which counts once all writes that came before it are flushed.
+	offered uint64
+	// cleared is the rollback about which the MDT has sent all its findings since it connected. It is not stored, because the end of a rollback
+	// also needs the highest transno that each MDT has seen, which only a CONNECT tells.
+	cleared uint64
 }
 
 // standing decides whether the OST may serve clients. It implements ofd.History, and does no I/O after Load. Its
 // mutex is taken last.
 type standing struct {
-	// outdated repeats whether state.Rollback is set, for requests. rolledBack stays set until outdated=accept succeeds.
+	// outdated repeats whether rollback is set, for requests. rolledBack stays set until outdated=accept succeeds.
 	outdated, rolledBack atomic.Bool
 
-	mu        sync.Mutex
-	state     Standing            // guarded by mu
-	history   incarnation.History // guarded by mu
-	self      uint64              // this incarnation; guarded by mu
-	connected incarnation.MDT     // the one that was accepted last; guarded by mu
-	previous  uint64              // the incarnation before it by the table of clients, or 0; guarded by mu
-	// offered is the next baseline, which counts once all writes that came before it are flushed; guarded by mu
-	offered uint64
-	// atStart is the baseline that this incarnation has found; guarded by mu
-	atStart uint64
+	mu          sync.Mutex
+	rollback    uint64                  // as in Standing; guarded by mu
+	historyLost bool                    // as in Standing; guarded by mu
+	mdts        map[uint32]*mdtStanding // by group; guarded by mu
+	history     incarnation.History     // guarded by mu
+	self        uint64                  // this incarnation; guarded by mu
+	previous    uint64                  // the incarnation before it by the table of clients, or 0; guarded by mu
 	// highest is the highest transno of this OST that anybody has seen; guarded by mu
 	highest uint64
 	// stated is the highest transno that this incarnation has told an MDT; guarded by mu
@@ -116,19 +50,21 @@ type standing struct {
 // Load reads the records. committed is the directory's last transno. lost says that the database has lost commits or tables.
 func (s *standing) Load(kv store.KV, committed uint64, lost bool) (err error) {
 	s.gate = make(chan struct{})
+	s.mdts = map[uint32]*mdtStanding{firstGroup: {}}
 	s.history, err = incarnation.Load(kv, ofd.TableMeta, func(k, v []byte) {
 		if state, ok := DecodeStanding(k, v); ok {
-			s.state = state
+			s.rollback = cmp.Or(s.rollback, state.Rollback)
+			s.historyLost = s.historyLost || state.historyLost
+			s.mdts[state.Group] = &mdtStanding{last: state.mdt, baseline: state.Baseline, atStart: state.Baseline}
 		}
 	})
 	if len(s.history.Ends) == 0 { // Clients have seen incarnations of an older format, which kept no history.
 		s.history.Floor = committed + 1
 	}
-	s.state.historyLost = s.state.historyLost || lost || s.history.Damaged
-	s.atStart = s.state.Baseline
+	s.historyLost = s.historyLost || lost || s.history.Damaged
 	s.highest = max(committed, s.history.Last().Committed)
-	s.outdated.Store(s.state.Rollback != 0)
-	s.rolledBack.Store(s.state.Rollback != 0)
+	s.outdated.Store(s.rollback != 0)
+	s.rolledBack.Store(s.rollback != 0)
 	return err
 }
 
@@ -149,32 +85,58 @@ func (s *standing) begin(self, previous, start uint64) {
 	s.highest = max(s.highest, start)
 }
 
-// Put adds the records to tx. The objects are flushed up to the transno covers, by a flush that began after NextBaseline had returned
-// baseline. Either may be 0 for no change.
-func (s *standing) Put(tx *store.Tx, covers, baseline uint64) {
+// Put adds the records to tx. The objects are flushed up to the transno covers, by a flush that began after NextBaselines had returned
+// baselines. Either may be zero for no change.
+func (s *standing) Put(tx *store.Tx, covers uint64, baselines ofd.Baselines) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state.Baseline = max(s.state.Baseline, min(baseline, s.offered)) // The offer may have been withdrawn during the flush.
 	s.highest = max(s.highest, covers)
 	if s.self != 0 {
 		s.history.Ends[s.self] = max(s.history.Ends[s.self], covers)
 		incarnation.PutPosition(tx, ofd.TableMeta, incarnation.Position{Incarnation: s.self, Committed: s.history.Ends[s.self]})
 	}
 	incarnation.PutFloor(tx, ofd.TableMeta, s.history.Floor)
-	tx.Put(ofd.TableMeta, []byte(standingKey), s.state.encode())
+	for group, m := range s.mdts {
+		m.baseline = max(m.baseline, min(baselines[group], m.offered)) // The offer may have been withdrawn during the flush.
+		record := s.ofLocked(group)
+		tx.Put(ofd.TableMeta, record.key(), record.encode())
+	}
 }
 
-// NextBaseline is the baseline that counts once all writes so far are flushed.
-func (s *standing) NextBaseline() uint64 {
+// NextBaselines are the baselines that count once all writes so far are flushed.
+func (s *standing) NextBaselines() ofd.Baselines {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.offered
+	var baselines ofd.Baselines
+	for group, m := range s.mdts {
+		baselines[group] = m.offered
+	}
+	return baselines
 }
 
-func (s *standing) current() Standing {
+// of is the standing with the MDT of a group.
+func (s *standing) of(group uint32) Standing {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.state
+	return s.ofLocked(group)
+}
+
+func (s *standing) ofLocked(group uint32) Standing {
+	state := Standing{Group: group, Rollback: s.rollback, historyLost: s.historyLost}
+	if m := s.mdts[group]; m != nil {
+		state.Baseline = m.baseline
+		state.mdt = m.last
+		state.cleared = s.rollback != 0 && m.cleared == s.rollback
+	}
+	return state
+}
+
+// enterLocked returns the part of a group's MDT, which has a record from now on.
+func (s *standing) enterLocked(group uint32) *mdtStanding {
+	if s.mdts[group] == nil {
+		s.mdts[group] = new(mdtStanding)
+	}
+	return s.mdts[group]
 }
 
 // admission returns a channel that is closed when the OST is admitted.
@@ -188,16 +150,18 @@ func (s *standing) admission() <-chan struct{} {
 func (s *standing) admit() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.admitted && s.state.Rollback == 0 {
+	if !s.admitted && s.rollback == 0 {
 		s.admitted = true
 		close(s.gate)
 	}
 }
 
 func (s *standing) outdateLocked() {
-	s.state.Rollback = rand.Uint64() | 1
-	s.state.Baseline = s.atStart // Later ones were taken in the belief that the directory is current.
-	s.offered = 0
+	s.rollback = rand.Uint64() | 1
+	for _, m := range s.mdts {
+		m.baseline = m.atStart // Later ones were taken in the belief that the directory is current.
+		m.offered = 0
+	}
 	s.outdated.Store(true)
 	s.rolledBack.Store(true)
 	if s.admitted {
@@ -210,7 +174,7 @@ func (s *standing) outdateLocked() {
 func (s *standing) containsLocked(p incarnation.Position) bool {
 	_, known := s.history.Ends[p.Incarnation]
 	ranHere := known || p.Incarnation == s.previous || s.previous == 0
-	return s.history.Contains(p) || (s.state.historyLost && ranHere)
+	return s.history.Contains(p) || (s.historyLost && ranHere)
 }
 
 // noteStated records a transno that is about to be told to the MDT.
@@ -221,44 +185,47 @@ func (s *standing) noteStated(committed uint64) {
 }
 
 // checkProof decides on an MDT's proof, and changes nothing. forgot is OST.forgotReplies.
-func (s *standing) checkProof(proof *wirepb.Proof, replicated, forgot bool) incarnation.Decision {
+func (s *standing) checkProof(group uint32, proof *wirepb.Proof, replicated, forgot bool) incarnation.Decision {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	seen := incarnation.FromWire(proof.Ost)
 	// A virtual machine that was rolled back with its memory may have used the lost transnos again by now.
 	neverStated := seen.Incarnation == s.self && seen.Committed > s.stated && seen.Committed >= s.history.Floor
 	behind := forgot || neverStated || !s.containsLocked(seen)
-	return incarnation.Decide(incarnation.Meeting{Proof: proof, Replicated: replicated, OSTBehind: behind, Last: s.state.mdt})
+	return incarnation.Decide(incarnation.Meeting{Proof: proof, Replicated: replicated, OSTBehind: behind, Last: s.ofLocked(group).mdt})
 }
 
 // accept takes note of an MDT that checkProof has not refused.
-func (s *standing) accept(proof *wirepb.Proof, replicated bool, d incarnation.Decision) {
+func (s *standing) accept(group uint32, proof *wirepb.Proof, replicated bool, d incarnation.Decision) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.highest = max(s.highest, proof.Ost.GetCommitted())
-	s.connected = incarnation.MDT{Position: incarnation.FromWire(proof.Mdt), Restore: proof.Restore, Replicated: replicated}
+	m := s.enterLocked(group)
+	m.cleared = 0 // This start may have other files than the one that has sent its findings.
+	m.connected = incarnation.MDT{Position: incarnation.FromWire(proof.Mdt), Restore: proof.Restore, Replicated: replicated}
 	// Otherwise follow stores it. Another OST may yet find this MDT outdated, and its position would then keep the current MDT out.
 	if !d.Descends || proof.TakesOver {
-		s.state.mdt = s.connected
+		m.last = m.connected
 	}
 	if !d.Descends {
-		s.state.Baseline = 0
-		s.atStart = 0
-		s.offered = 0
+		m.baseline = 0
+		m.atStart = 0
+		m.offered = 0
 	}
-	if d.Verdict == wirepb.ConnectReply_OST_OUTDATED && s.state.Rollback == 0 {
+	if d.Verdict == wirepb.ConnectReply_OST_OUTDATED && s.rollback == 0 {
 		s.outdateLocked()
 	}
 }
 
 // follow takes the MDT's position. With complete, no client has writes left to replay, so the position is also the next baseline.
-func (s *standing) follow(mdt incarnation.Position, complete bool) {
+func (s *standing) follow(group uint32, mdt incarnation.Position, complete bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.connected.Position = mdt
-	s.state.mdt = s.connected
+	m := s.enterLocked(group)
+	m.connected.Position = mdt
+	m.last = m.connected
 	if complete && s.admitted {
-		s.offered = mdt.Committed
+		m.offered = mdt.Committed
 	}
 }
 
@@ -273,10 +240,29 @@ func (s *standing) checkClient(seen incarnation.Position, trusted bool) bool {
 	}
 	_, known := s.history.Ends[seen.Incarnation]
 	plausible := known && seen.Committed>>store.CountBits <= s.highest>>store.CountBits
-	if trusted && plausible && !s.state.mdt.IsZero() && s.state.Rollback == 0 {
+	if trusted && plausible && !s.ofLocked(firstGroup).mdt.IsZero() && s.rollback == 0 {
 		s.outdateLocked()
 	}
 	return false
+}
+
+// noteCleared notes that the MDT of a group has sent all its findings about a rollback.
+func (s *standing) noteCleared(group uint32, rollback uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.enterLocked(group).cleared = rollback
+}
+
+// isClearedBy reports whether the MDTs of some groups have all sent their findings about the present rollback.
+func (s *standing) isClearedBy(groups []uint32) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, group := range groups {
+		if !s.ofLocked(group).cleared {
+			return false
+		}
+	}
+	return true
 }
 
 // forgive makes all positions below floor part of the history, and ends the rollback of that number.
@@ -284,9 +270,9 @@ func (s *standing) forgive(floor, rollback uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.history.Floor = floor
-	s.state.historyLost = false
-	if s.state.Rollback == rollback {
-		s.state.Rollback = 0
+	s.historyLost = false
+	if s.rollback == rollback {
+		s.rollback = 0
 		s.outdated.Store(false)
 	}
 }

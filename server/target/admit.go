@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
@@ -23,12 +24,15 @@ func (t *Target) admitLocked(conn *rpc.Conn, r *wirepb.ConnectRequest) (*Export,
 	if r.Kind < rpc.KindClient || r.Kind > rpc.KindTool {
 		return nil, status.Errorf(status.Protocol, "%s: a peer of kind %d", t.o.Name, r.Kind)
 	}
+	if groupOf(r) >= fid.MaxMDTs {
+		return nil, status.Errorf(status.Protocol, "%s: an MDT of group %d", t.o.Name, r.Group)
+	}
 	if t.exports.n >= maxExports {
 		return nil, status.Errorf(status.Refused, "%s has %d clients and takes no more", t.o.Name, t.exports.n)
 	}
 	x := &Export{
 		UUID: [16]byte(r.Uuid), Kind: r.Kind, Peer: string(trim(r.Peer)), ReadOnly: r.ReadOnly, Node: conn.Identity().ID,
-		Index: t.nextIdx, Since: time.Now(), t: t, alone: time.Now(),
+		Group: groupOf(r), Index: t.nextIdx, Since: time.Now(), t: t, alone: time.Now(),
 	}
 	if conn != nil {
 		x.Peer = string(trim([]byte(conn.Peer()))) // The peer's own words, and its address.
@@ -46,6 +50,14 @@ func (t *Target) admitLocked(conn *rpc.Conn, r *wirepb.ConnectRequest) (*Export,
 	t.nodes.addLocked(x, 1)
 	t.o.Log.Info("client connected", "target", t.o.Name, "peer", x.Peer, "kind", kindName(x.Kind), "readonly", x.ReadOnly)
 	return x, nil
+}
+
+// groupOf is Export.Group of a peer.
+func groupOf(r *wirepb.ConnectRequest) uint32 {
+	if r.Kind != rpc.KindMDT {
+		return 0
+	}
+	return r.Group
 }
 
 // predecessorLocked finds the dead export that a new mount takes the place of: the same mount point of the same host and node,

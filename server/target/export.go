@@ -26,6 +26,8 @@ type Export struct {
 	ReadOnly bool
 	// Node is the number in the client's certificate, 0 without one. No other node can connect to the export: see ownedBy.
 	Node uint64
+	// Group is the index of a peer that is an MDT, below fid.MaxMDTs, and 0 for any other.
+	Group uint32
 	// Index numbers the exports of a target; a number is free again when its export has ended.
 	Index uint32
 	// Since is when the client first connected.

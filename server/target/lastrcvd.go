@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/store"
@@ -38,7 +39,7 @@ var instanceKey = []byte{0}
 //	 0  1  version
 //	 1  1  kind of peer
 //	 2  1  flags: 1 read-only, 2 has a node
-//	 3  1  0
+//	 3  1  group of an MDT
 //	 4  4  index
 //	 8  8  generation when it was written
 //	16  8  transno, stamped by the store
@@ -51,6 +52,7 @@ func (t *Target) saveExport(x *Export) error {
 	if x.ReadOnly {
 		v[2] = clientReadOnly
 	}
+	v[3] = byte(x.Group)
 	binary.BigEndian.PutUint32(v[4:], x.Index)
 	binary.BigEndian.PutUint64(v[8:], x.Generation())
 	binary.BigEndian.PutUint64(v[24:], uint64(x.Since.Unix()))
@@ -74,11 +76,11 @@ func parseExport(key, v []byte) (*Export, error) {
 	if len(v) >= head && v[2]&clientNode != 0 {
 		head += 8
 	}
-	if len(key) != 16 || len(v) < head || len(v) > head+peerMax || v[0] != clientVersion {
+	if len(key) != 16 || len(v) < head || len(v) > head+peerMax || v[0] != clientVersion || v[3] >= fid.MaxMDTs {
 		return nil, fmt.Errorf("a client record of %d and %d bytes, or of a version that is not known", len(key), len(v))
 	}
 	x := &Export{
-		UUID: [16]byte(key), Kind: uint32(v[1]), ReadOnly: v[2]&clientReadOnly != 0,
+		UUID: [16]byte(key), Kind: uint32(v[1]), ReadOnly: v[2]&clientReadOnly != 0, Group: uint32(v[3]),
 		Index: binary.BigEndian.Uint32(v[4:]), Peer: string(v[head:]), Restored: true,
 		Since: time.Unix(int64(binary.BigEndian.Uint64(v[24:])), 0), alone: time.Now(),
 	}

@@ -361,7 +361,7 @@ func (t *Target) exportFor(conn *rpc.Conn, r *wirepb.ConnectRequest) (x *Export,
 			if !x.ownedBy(conn.Identity()) {
 				return nil, false, t.foreign(conn, x)
 			}
-			if x.Kind != r.Kind || x.ReadOnly != r.ReadOnly {
+			if x.Kind != r.Kind || x.ReadOnly != r.ReadOnly || x.Group != groupOf(r) {
 				return nil, false, status.Errorf(status.Refused, "%s: uuid %x is taken by %s", t.o.Name, r.Uuid, x.Peer)
 			}
 			return x, true, nil

@@ -1233,14 +1233,16 @@ func (x *Proof) GetTakesOver() bool {
 
 type ProveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// mdt and ost are as in Proof. The OST begins to serve clients when ost names its present incarnation.
+	// mdt and ost are as in Proof. The OST begins to serve clients when the ost of MDT 0 names its present incarnation.
 	Mdt *Position `protobuf:"bytes,1,opt,name=mdt,proto3" json:"mdt,omitempty"`
 	Ost *Position `protobuf:"bytes,2,opt,name=ost,proto3" json:"ost,omitempty"`
 	// rollback, if not 0, repeats that of a reply, and the OST refuses the request if it has changed. outdated are objects that must not
 	// be served. cleared says that all others may.
-	Rollback      uint64            `protobuf:"fixed64,3,opt,name=rollback,proto3" json:"rollback,omitempty"`
-	Outdated      []*OutdatedObject `protobuf:"bytes,4,rep,name=outdated,proto3" json:"outdated,omitempty"`
-	Cleared       bool              `protobuf:"varint,5,opt,name=cleared,proto3" json:"cleared,omitempty"`
+	Rollback uint64            `protobuf:"fixed64,3,opt,name=rollback,proto3" json:"rollback,omitempty"`
+	Outdated []*OutdatedObject `protobuf:"bytes,4,rep,name=outdated,proto3" json:"outdated,omitempty"`
+	Cleared  bool              `protobuf:"varint,5,opt,name=cleared,proto3" json:"cleared,omitempty"`
+	// further_mdts, with cleared from MDT 0, has the indexes of all other MDTs. The rollback ends only if each has sent cleared too.
+	FurtherMdts   []uint32 `protobuf:"varint,6,rep,packed,name=further_mdts,json=furtherMdts,proto3" json:"further_mdts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1310,6 +1312,13 @@ func (x *ProveRequest) GetCleared() bool {
 	return false
 }
 
+func (x *ProveRequest) GetFurtherMdts() []uint32 {
+	if x != nil {
+		return x.FurtherMdts
+	}
+	return nil
+}
+
 type OutdatedObject struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Object *Object                `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
@@ -1368,8 +1377,10 @@ type ProveReply struct {
 	Ost   *Position              `protobuf:"bytes,1,opt,name=ost,proto3" json:"ost,omitempty"`
 	// rollback is not 0 while the OST's directory is outdated. The directory has the data of all files that have not changed since the MDT's
 	// transno baseline; 0 vouches for none.
-	Rollback      uint64 `protobuf:"fixed64,2,opt,name=rollback,proto3" json:"rollback,omitempty"`
-	Baseline      uint64 `protobuf:"varint,3,opt,name=baseline,proto3" json:"baseline,omitempty"`
+	Rollback uint64 `protobuf:"fixed64,2,opt,name=rollback,proto3" json:"rollback,omitempty"`
+	Baseline uint64 `protobuf:"varint,3,opt,name=baseline,proto3" json:"baseline,omitempty"`
+	// cleared says that the OST has all findings of this MDT about the rollback, and waits for those of another.
+	Cleared       bool `protobuf:"varint,4,opt,name=cleared,proto3" json:"cleared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1423,6 +1434,13 @@ func (x *ProveReply) GetBaseline() uint64 {
 		return x.Baseline
 	}
 	return 0
+}
+
+func (x *ProveReply) GetCleared() bool {
+	if x != nil {
+		return x.Cleared
+	}
+	return false
 }
 
 type ConnectReply struct {
@@ -16304,7 +16322,7 @@ type SnapshotRequest_Cut struct {
 	Epoch   uint32                   `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Part    SnapshotRequest_Cut_Part `protobuf:"varint,2,opt,name=part,proto3,enum=strake.wire.SnapshotRequest_Cut_Part" json:"part,omitempty"`
 	Transno uint64                   `protobuf:"varint,3,opt,name=transno,proto3" json:"transno,omitempty"`
-	// unsure has the IDs of objects of a MISSED cut that may differ from their other copies.
+	// unsure has the IDs of objects of a MISSED cut that may differ from their other copies, each with its group in the highest byte.
 	Unsure []uint64 `protobuf:"varint,4,rep,packed,name=unsure,proto3" json:"unsure,omitempty"`
 	// owners names the files of as many of those as fit. An object that was never written has none, and its repair needs one.
 	Owners        []*Object `protobuf:"bytes,5,rep,name=owners,proto3" json:"owners,omitempty"`
@@ -16465,21 +16483,23 @@ const file_wire_proto_rawDesc = "" +
 	"\x06missed\x18\x04 \x01(\v2\x15.strake.wire.PositionR\x06missed\x12\x18\n" +
 	"\arestore\x18\x05 \x01(\x06R\arestore\x12\x1d\n" +
 	"\n" +
-	"takes_over\x18\x06 \x01(\bR\ttakesOver\"\xcf\x01\n" +
+	"takes_over\x18\x06 \x01(\bR\ttakesOver\"\xf2\x01\n" +
 	"\fProveRequest\x12'\n" +
 	"\x03mdt\x18\x01 \x01(\v2\x15.strake.wire.PositionR\x03mdt\x12'\n" +
 	"\x03ost\x18\x02 \x01(\v2\x15.strake.wire.PositionR\x03ost\x12\x1a\n" +
 	"\brollback\x18\x03 \x01(\x06R\brollback\x127\n" +
 	"\boutdated\x18\x04 \x03(\v2\x1b.strake.wire.OutdatedObjectR\boutdated\x12\x18\n" +
-	"\acleared\x18\x05 \x01(\bR\acleared\"Q\n" +
+	"\acleared\x18\x05 \x01(\bR\acleared\x12!\n" +
+	"\ffurther_mdts\x18\x06 \x03(\rR\vfurtherMdts\"Q\n" +
 	"\x0eOutdatedObject\x12+\n" +
 	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"m\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\x87\x01\n" +
 	"\n" +
 	"ProveReply\x12'\n" +
 	"\x03ost\x18\x01 \x01(\v2\x15.strake.wire.PositionR\x03ost\x12\x1a\n" +
 	"\brollback\x18\x02 \x01(\x06R\brollback\x12\x1a\n" +
-	"\bbaseline\x18\x03 \x01(\x04R\bbaseline\"\xc2\a\n" +
+	"\bbaseline\x18\x03 \x01(\x04R\bbaseline\x12\x18\n" +
+	"\acleared\x18\x04 \x01(\bR\acleared\"\xc2\a\n" +
 	"\fConnectReply\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x01(\x04R\bfeatures\x12\x1e\n" +

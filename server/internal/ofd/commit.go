@@ -85,9 +85,9 @@ func (c *Committer) fail(err error) {
 
 // flushPoint is what one commit covers.
 type flushPoint struct {
-	transno  uint64
-	baseline uint64 // see History
-	began    time.Time
+	transno   uint64
+	baselines Baselines // see History
+	began     time.Time
 }
 
 // commit makes every transno that was given before the call durable.
@@ -96,8 +96,8 @@ func (c *Committer) commit(ctx context.Context) error {
 	defer c.mu.Unlock()
 	c.written.Store(0)
 	covers := flushPoint{began: time.Now()}
-	// The baseline is read before the transno, so that the writes which it vouches for are covered.
-	covers.baseline = c.history.NextBaseline()
+	// The baselines are read before the transno, so that the writes which they vouch for are covered.
+	covers.baselines = c.history.NextBaselines()
 	// The transno is read before the flush. A change gets its transno after it is in the file, so the flush has it.
 	covers.transno = c.transnos.Newest()
 	c.transnos.flushing.Store(covers.transno)
@@ -186,7 +186,7 @@ func (c *Committer) publishActive(active []*Object, covers flushPoint) (n store.
 	}
 	putMeta(tx, e, false, covers.transno)
 	putFlushed(tx, e, covers.began)
-	c.history.Put(tx, covers.transno, covers.baseline)
+	c.history.Put(tx, covers.transno, covers.baselines)
 	n, err = c.tables.publish(tx)
 
 	for _, ob := range staying {
@@ -355,7 +355,7 @@ func (c *Committer) close(ctx context.Context) error {
 	}
 	putMeta(tx, e, true, c.transnos.Committed())
 	putFlushed(tx, e, time.Now())
-	c.history.Put(tx, 0, c.history.NextBaseline())
+	c.history.Put(tx, 0, c.history.NextBaselines())
 	n, err := c.tables.publish(tx)
 	c.tables.mu.Unlock()
 	if err == nil {
@@ -367,12 +367,12 @@ func (c *Committer) close(ctx context.Context) error {
 	return nil
 }
 
-// PublishHistory publishes Options.History between commits, and returns the store's transno to wait for. baseline is as
+// PublishHistory publishes Options.History between commits, and returns the store's transno to wait for. baselines is as
 // for History.Put.
-func (c *Committer) PublishHistory(baseline uint64) (store.Transno, error) {
+func (c *Committer) PublishHistory(baselines Baselines) (store.Transno, error) {
 	c.tables.mu.Lock()
 	defer c.tables.mu.Unlock()
 	tx, _ := c.tables.beginLocked()
-	c.history.Put(tx, 0, baseline)
+	c.history.Put(tx, 0, baselines)
 	return c.tables.publish(tx)
 }

@@ -48,8 +48,8 @@ type noHistory struct{}
 
 func (noHistory) Load(store.KV, uint64, bool) error { return nil }
 func (noHistory) UnusedTransnos() uint64            { return 0 }
-func (noHistory) NextBaseline() uint64              { return 0 }
-func (noHistory) Put(*store.Tx, uint64, uint64)     {}
+func (noHistory) NextBaselines() Baselines          { return Baselines{} }
+func (noHistory) Put(*store.Tx, uint64, Baselines)  {}
 
 // userAccounts follows what all users together are charged.
 type userAccounts struct{ bytes, objects atomic.Int64 }

@@ -65,12 +65,15 @@ type History interface {
 	Load(kv store.KV, committed uint64, lost bool) error
 	// UnusedTransnos returns the start of a range of transnos that no copy of the directory is known to have used.
 	UnusedTransnos() uint64
-	// NextBaseline is called before a commit chooses what it covers. The commit passes the result to Put.
-	NextBaseline() uint64
-	// Put adds the history to tx. Objects are flushed up to the transno covers. covers and baseline are 0 for no change.
+	// NextBaselines is called before a commit chooses what it covers. The commit passes the result to Put.
+	NextBaselines() Baselines
+	// Put adds the history to tx. Objects are flushed up to the transno covers. Zero values of covers and baselines change nothing.
 	// Transactions are published in the order of these calls.
-	Put(tx *store.Tx, covers, baseline uint64)
+	Put(tx *store.Tx, covers uint64, baselines Baselines)
 }
+
+// Baselines has a transno of each MDT, by group: see package incarnation.
+type Baselines [fid.MaxMDTs]uint64
 
 // OFD is the objects of one device. Its parts are safe for concurrent use.
 //

@@ -202,7 +202,7 @@ func (r *Recovery) store(ctx context.Context, clean bool) (store.Transno, error)
 	}
 	putMeta(tx, e, clean, r.transnos.Committed())
 	putFlushed(tx, e, time.Now())
-	r.history.Put(tx, 0, 0)
+	r.history.Put(tx, 0, Baselines{})
 	n, err := r.tables.publish(tx)
 	if err != nil {
 		return 0, err

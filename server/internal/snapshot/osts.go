@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/internal/base/handover"
 	"github.com/strakefs/strake/internal/snapshots"
 	"github.com/strakefs/strake/server/internal/history"
+	"github.com/strakefs/strake/server/internal/undo"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -157,7 +158,7 @@ func (s *osts) request(o announcement, ost layout.OSTIndex) *wirepb.SnapshotRequ
 			c.Part = wirepb.SnapshotRequest_Cut_MISSED
 			c.Transno = transno
 			for _, o := range snapshot.Unsure[ost] {
-				c.Unsure = append(c.Unsure, o.ID)
+				c.Unsure = append(c.Unsure, undo.UnsureKey(fid.ObjectID{Group: o.Group, ID: o.ID}))
 			}
 			unsure[c] = snapshot.Unsure[ost]
 			room -= len(c.Unsure)

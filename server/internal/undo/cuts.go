@@ -32,13 +32,13 @@ const (
 )
 
 // Cut is a snapshot as one OST knows it. Its record in the book has the key "c" and the epoch. The value is the part
-// (1 byte), the transno (8), and the unsure IDs (8 each).
+// (1 byte), the transno (8), and the keys of unsure objects (8 each).
 type Cut struct {
 	Epoch fid.Epoch
 	Part  Part
 	// Transno is the last change that certainly precedes the snapshot. Of a lost cut it is when the loss was noticed.
 	Transno uint64
-	// Unsure has the IDs of the objects of a Missed cut that may have lacked writes of their other copies, in ascending order.
+	// Unsure has the UnsureKey of the objects of a Missed cut that may have lacked writes of their other copies, in ascending order.
 	Unsure []uint64
 }
 
@@ -145,8 +145,11 @@ func (st *state) isSound(id fid.ObjectID, c *Cut, h *header) bool {
 	return h.trust == trustVouched || precedesCut
 }
 
+// UnsureKey names an object in Cut.Unsure: its ID, with its group in the highest byte.
+func UnsureKey(id fid.ObjectID) uint64 { return uint64(id.At(0).Group)<<56 | id.ID }
+
 func (c *Cut) isUnsure(id fid.ObjectID) bool {
-	_, unsure := slices.BinarySearch(c.Unsure, id.ID)
+	_, unsure := slices.BinarySearch(c.Unsure, UnsureKey(id))
 	return unsure
 }
 

@@ -30,10 +30,10 @@ func must(t *testing.T, err error) {
 
 type noHistory struct{}
 
-func (noHistory) Load(store.KV, uint64, bool) error { return nil }
-func (noHistory) UnusedTransnos() uint64            { return 0 }
-func (noHistory) NextBaseline() uint64              { return 0 }
-func (noHistory) Put(*store.Tx, uint64, uint64)     {}
+func (noHistory) Load(store.KV, uint64, bool) error    { return nil }
+func (noHistory) UnusedTransnos() uint64               { return 0 }
+func (noHistory) NextBaselines() ofd.Baselines         { return ofd.Baselines{} }
+func (noHistory) Put(*store.Tx, uint64, ofd.Baselines) {}
 
 // rig is one object on a disk in memory that can lose its power, and what the snapshots must have of it.
 type rig struct {
@@ -206,10 +206,11 @@ func TestMissedCut(t *testing.T) {
 		unsure  []uint64
 		want    error
 	}{
-		"missed, unchanged": {Missed, false, nil, nil},
-		"missed, changed":   {Missed, true, nil, status.IO},
-		"missed, unsure":    {Missed, false, []uint64{1}, status.IO},
-		"forgotten":         {Confirmed, false, nil, status.IO},
+		"missed, unchanged":         {Missed, false, nil, nil},
+		"missed, changed":           {Missed, true, nil, status.IO},
+		"missed, unsure":            {Missed, false, []uint64{1}, status.IO},
+		"another group's is unsure": {Missed, false, []uint64{UnsureKey(fid.ObjectID{Group: 1, ID: 1})}, nil},
+		"forgotten":                 {Confirmed, false, nil, status.IO},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
