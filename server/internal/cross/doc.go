@@ -1,12 +1,12 @@
-// Package cross specifies how an operation changes several MDTs atomically. It has only the protocol's model, in its
-// tests: a file system has one MDT, and no server uses the protocol.
+// Package cross changes several MDTs atomically. It knows neither the namespace nor the network: records and changes are
+// bytes to it, and a [Peer] carries its requests. A file system has one MDT, so no server uses the package.
 //
 // # Terms
 //
 // A cross operation changes records of several MDTs, its participants. MDT 0 is the coordinator, and may be a participant
 // too. A change is published when it is in an MDT's memory, and committed when it is on its disk. A session is one
 // connection from the coordinator to a participant. Sessions are ordered by the coordinator's count of starts, and then
-// by a serial number.
+// by a serial number. A hold is the locks that one prepare request has taken.
 //
 // # An operation
 //
@@ -21,8 +21,8 @@
 // Such a move also takes each participant's rename lock. The MDTs of the new ancestors are participants too.
 //
 // The coordinator may cancel an operation until it publishes the decision. It releases a participant only after the reply
-// to the prepare request, since a release could overtake that request and leave its locks behind. Likewise it prepares
-// again only after the replies to the releases. A participant never unlocks by itself.
+// to the prepare request, since a release could overtake that request and leave its locks behind. A participant never
+// unlocks by itself.
 //
 // # Recovery
 //
@@ -33,8 +33,10 @@
 // then on it refuses earlier sessions, also after a restart, and also for a request that was waiting for a lock. A
 // participant that has restarted takes its clients' replays first, and serves nobody before the recovery request.
 //
-// # What the model leaves out
+// A request whose outcome is unknown ends its session, so nothing is ever resent within one.
 //
-// Clients' caches and leases, reply slots, quota, space, damage, snapshots and restores. An operation is a fixed set of
-// records with the values that it expects, so the lookup of names is left out too.
+// # Lock order
+//
+// Participant.turn, which is held across commits, comes before Participant.mu. Coordinator.mu is held across the
+// publishing of a decision, and never across a request or a commit. queue.mu is taken alone.
 package cross

@@ -1,4 +1,4 @@
-package cross
+package model
 
 // This file has the model's faults.
 

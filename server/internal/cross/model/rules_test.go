@@ -1,4 +1,4 @@
-package cross
+package model
 
 // rule is one rule of doc.go, which the model can leave out.
 type rule string

@@ -1,4 +1,4 @@
-package cross
+package model
 
 // This file has the model's state. It is comparable, so that the search can tell which states it has seen.
 

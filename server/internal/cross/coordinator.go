@@ -1,0 +1,154 @@
+package cross
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/base/handover"
+	"github.com/strakefs/strake/store"
+)
+
+// pendingMax bounds the holds and the unconfirmed decisions of one participant together, and so its recovery request.
+const pendingMax = 64
+
+// Operation is one cross operation.
+type Operation struct {
+	// Keys stand for its names and inodes. All moves of directories have one key in common.
+	Keys []string
+	// Parts has what each participant is to prepare, by its index.
+	Parts map[uint32][]byte
+	// Decide checks the participants' records, and returns the change that they apply. It must change nothing.
+	Decide func(records map[uint32][]byte) (change []byte, err error)
+	// Publish publishes rider on the coordinator's device, in one transaction with the caller's reply slot. It must not wait.
+	Publish func(rider Rider) (store.Transno, error)
+}
+
+// Coordinator runs the cross operations on one start of MDT 0. Safe for concurrent use.
+type Coordinator struct {
+	table  Table
+	starts uint64
+	queue  queue
+
+	mu       sync.Mutex
+	links    [fid.MaxMDTs]link // guarded by mu
+	serial   uint64            // of the latest session; guarded by mu
+	lastHold HoldID            // guarded by mu
+}
+
+// link is what the coordinator knows of one participant.
+type link struct {
+	decisions Recovery
+	// published is the transno of the latest decision, or 0 if that stems from an earlier start.
+	published store.Transno
+	// session is nil unless the participant has recovered on a connection that still works.
+	session *session
+}
+
+// NewCoordinator reads the decisions. starts must be committed, and higher than for any earlier start of MDT 0.
+func NewCoordinator(table Table, starts uint64) (*Coordinator, error) {
+	stored, err := table.loadDecisions()
+	if err != nil {
+		return nil, fmt.Errorf("cross: %w", err)
+	}
+	c := &Coordinator{table: table, starts: starts}
+	for mdt := range stored {
+		c.links[mdt].decisions = stored[mdt]
+	}
+	return c, nil
+}
+
+// Do returns nil when an operation's decision is committed. The participants apply it afterwards, and until then keep
+// its records locked. It does not wait for an absent participant, but fails with status.Again.
+//
+// After an error the operation has no effect, unless Operation.Publish has succeeded.
+func (c *Coordinator) Do(ctx context.Context, op Operation) error {
+	decision, err := c.prepareAndDecide(ctx, op)
+	if err != nil {
+		return err
+	}
+	return c.table.Device.WaitCommitted(ctx, decision)
+}
+
+func (c *Coordinator) prepareAndDecide(ctx context.Context, op Operation) (store.Transno, error) {
+	leave, err := c.queue.enter(ctx, op.Keys)
+	if err != nil {
+		return 0, err
+	}
+	defer leave()
+	p := newPreparation(op.Parts, c.startHold)
+	defer p.releaseAll()
+	if err := p.run(ctx); err != nil {
+		return 0, err
+	}
+	change, refusal := op.Decide(p.records)
+
+	// The mutex keeps a recovery from releasing a hold between this check and the decision.
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for mdt, h := range p.holds {
+		if c.links[mdt].session != h.session { // Even a refusal may then rest on records that never stood side by side.
+			return 0, errAbsent(mdt)
+		}
+	}
+	if refusal != nil {
+		return 0, refusal
+	}
+	return c.publishLocked(op, change, p)
+}
+
+// publishLocked publishes a decision, and passes the holds of its preparation to the sessions.
+func (c *Coordinator) publishLocked(op Operation, change []byte, p *preparation) (store.Transno, error) {
+	decisions := make(map[uint32]Decision, len(p.holds))
+	for mdt, h := range p.holds {
+		decisions[mdt] = Decision{Number: c.links[mdt].decisions.Last + 1, Change: change, Hold: h.id}
+	}
+	transno, err := op.Publish(func(tx *store.Tx) {
+		for mdt, d := range decisions {
+			c.table.putDecision(tx, mdt, d)
+		}
+	})
+	if err != nil {
+		return 0, err
+	}
+	for mdt, d := range decisions {
+		l := &c.links[mdt]
+		l.decisions.Last = d.Number
+		l.decisions.Unconfirmed = append(l.decisions.Unconfirmed, d)
+		l.published = transno
+		p.end(mdt, decided)
+		handover.Wake(l.session.decided)
+	}
+	return transno, nil
+}
+
+// startHold sends a prepare request. Its one reply goes to a channel that must have room.
+func (c *Coordinator) startHold(mdt uint32, part []byte, replies chan<- reply) (*hold, error) {
+	if mdt >= fid.MaxMDTs {
+		return nil, status.Errorf(status.Invalid, "there is no MDT %d: indexes end at %d", mdt, fid.MaxMDTs-1)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	l := &c.links[mdt]
+	s := l.session
+	if s == nil {
+		return nil, errAbsent(mdt)
+	}
+	if int(s.holds.Load())+len(l.decisions.Unconfirmed) >= pendingMax {
+		return nil, status.Errorf(status.Again, "MDT %d has %d unfinished operations with other MDTs", mdt, pendingMax)
+	}
+	c.lastHold++
+	h := &hold{id: c.lastHold, session: s, outcome: make(chan outcome, 1)}
+	s.holds.Add(1)
+	s.requests.Go(func() {
+		defer s.holds.Add(-1)
+		h.run(part, replies)
+	})
+	return h, nil
+}
+
+func errAbsent(mdt uint32) error {
+	return status.Errorf(status.Again, "MDT %d is not connected to MDT 0", mdt)
+}
