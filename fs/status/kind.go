@@ -48,6 +48,7 @@ const (
 	NotSystem   = Kind(syscall.ENOSYS)
 	NotUnique   = Kind(syscall.ENOTUNIQ)
 	KeyExpired  = Kind(syscall.EKEYEXPIRED)
+	Remote      = Kind(syscall.EREMOTE)
 )
 
 // Kinds of the protocol itself.

@@ -22,9 +22,9 @@ func (t *Txn) newRecord(kind changelog.Type, f fid.FID) changelog.Record {
 	return r
 }
 
-// LogName writes the changelog record of a change of n's name l, if some user wants it.
+// LogName writes the changelog record of a change of n's name l, if some user wants it and the name is on this MDT.
 func (t *Txn) LogName(kind changelog.Type, n *record.Inode, l record.Link) {
-	if !t.Logs(kind) {
+	if !t.NS.Has(l.Dir) || !t.Logs(kind) {
 		return
 	}
 	r := t.newRecord(kind, n.FID)
@@ -83,7 +83,7 @@ func setattrType(valid attr.Valid) changelog.Type {
 // logRename writes the records of a rename. An exchange is two records, in neither of which anything loses a name: a reader drops an old name
 // only if it still leads to the inode that has moved.
 func (t *Txn) logRename(r *Rename) {
-	if t.Logs(changelog.Rename) {
+	if t.NS.Has(r.To) && t.Logs(changelog.Rename) {
 		c := t.newRecord(changelog.Rename, fid.FID{})
 		if r.HasTarget && !r.Exchange() {
 			c.Target = r.Other.FID

@@ -27,6 +27,9 @@ func (t *Txn) BeginCompound(by Origin) {
 
 // reader is the store as the transaction sees it, for the keys of inode f.
 func (t *Txn) reader(f fid.FID) reader {
+	if !t.NS.Has(f) {
+		return foreign{t}
+	}
 	if f.IsAlias() {
 		return aliases{t}
 	}

@@ -60,12 +60,18 @@ func (t *Txn) NewInode(n, dir *record.Inode, a *CreateArgs) error {
 	} else {
 		t.inheritACL(dir, n)
 	}
+	if !t.NS.Has(n.FID) {
+		return t.Copies.checkUnused(n.FID)
+	}
 	return t.Charges.admit(n, t.limits())
 }
 
 // Create stores an inode that NewInode has made: its record, its entry in slot s and the directory's delta, or else its orphan record;
 // the use of its FID; the changelog's record. encoded is a file's layout with its objects, or a directory's default layout.
 func (t *Txn) Create(n, dir *record.Inode, a *CreateArgs, s *Slot, encoded []byte) error {
+	if !t.NS.Has(n.FID) {
+		return t.addEntry(dir, n, a.Name, s, createType(n))
+	}
 	n.Layout = nil // The caller may have set it to write the first bytes, but no record has it.
 	switch {
 	case n.IsFile() && layout.OnMDTOf(encoded) == 0: // Only the first component can have objects yet.
@@ -89,12 +95,8 @@ func (t *Txn) Create(n, dir *record.Inode, a *CreateArgs, s *Slot, encoded []byt
 			n.State |= record.StateNoLink
 		}
 		t.PutOrphan(n.FID)
-	} else {
-		if err := t.InsertEntry(dir.FID, n.Entry(a.Name), s); err != nil {
-			return err
-		}
-		t.UpdateDir(dir, n.DirLinks(), 1)
-		t.LogName(createType(n), n, record.Link{Dir: dir.FID, Name: a.Name})
+	} else if err := t.addEntry(dir, n, a.Name, s, createType(n)); err != nil {
+		return err
 	}
 	if t.NS.LateAttrs.On() && !t.Replay {
 		if err := t.publishBare(n); err != nil {

@@ -105,7 +105,7 @@ func (t *Txn) GetChild(dir fid.FID, d *record.Dirent, n *record.Inode) error {
 		err = fmt.Errorf("mdt: %v: %w", d.Child, ErrLost)
 		n.State = 0
 	}
-	if err != nil && IsDamaged(err) && d.Cookie >= record.FirstCookie {
+	if err != nil && IsDamaged(err) && d.Cookie >= record.FirstCookie && t.NS.Has(d.Child) {
 		t.NS.Losses.Note(Loss{FID: d.Child, At: record.Link{Dir: dir, Name: d.Name}, Err: err})
 	}
 	return err

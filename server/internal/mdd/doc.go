@@ -19,6 +19,7 @@
 //   - alias: an inode as a snapshot has it (alias.go). keeper: an inode that has the objects of a removed or emptied file for a snapshot (keeper.go).
 //   - data ID: names a set of objects. Its home is the inode that has them now. An alias has its data ID from the snapshot, and the places
 //     of its objects from the home.
+//   - foreign: of another MDT. copy: a foreign record that the caller has given to a Txn (foreign.go).
 //   - writer: a client that may hold bytes of a file which the size in its record does not count. size report: its statement of size and times.
 //
 // Invariant: every entry leads to an inode whose parent links name it (while the links fit their bound), and a file has as
@@ -39,6 +40,9 @@
 //
 // Invariant: a damaged or lost record is never taken for an absent one, but for an entry's key whose directory a search has found complete.
 // The other invariants hold for the records that were written, not for those that can be read.
+//
+// Invariant: a foreign record is never taken for an absent or lost one. Without a copy, reading it fails with status.Remote. Create, AddLink, Restore,
+// Unlink and Rename skip the steps on foreign records, so the invariants of names hold for all MDTs together once each has made the same call.
 //
 // Precondition of every change: the caller keeps others from changing what it has read until the transaction is published. Only UpdateDir
 // may run side by side on one directory. Only a compound Txn sees its own steps. A Txn never waits but for a page of the store.

@@ -50,6 +50,9 @@ type Slot struct {
 // Lookup finds a name in a directory; the entry's Name is the argument. Without the name the error is NotExist, and the slot is where its
 // entry would go.
 func (t *Txn) Lookup(dir fid.FID, name []byte) (record.Dirent, Slot, error) {
+	if !t.NS.Has(dir) {
+		return t.Copies.Entry(dir, name)
+	}
 	h := t.NS.Key.Hash(name)
 	d, err := t.EntryAt(dir, h.Cookie(0))
 	if err != nil {
@@ -159,6 +162,9 @@ func (t *Txn) InsertEntry(dir fid.FID, d record.Dirent, s *Slot) error {
 
 // PutEntry adds an entry at its cookie, stamped with the transaction.
 func (t *Txn) PutEntry(dir fid.FID, d *record.Dirent) {
+	if !t.NS.Has(dir) {
+		return
+	}
 	if len(d.Name) > 0 {
 		t.Cookie = d.Cookie
 	}
@@ -176,6 +182,9 @@ func (t *Txn) PutEntryAsIs(dir fid.FID, d *record.Dirent) {
 
 // RemoveEntry removes an entry, and leaves the directory's counts to UpdateDir. Ordinal 0 of a longer run stays as a placeholder.
 func (t *Txn) RemoveEntry(dir fid.FID, d *record.Dirent) {
+	if !t.NS.Has(dir) {
+		return
+	}
 	t.Removed = append(t.Removed, EntryID{dir, d.Cookie})
 	if d.Run && d.Cookie%record.Ordinals == 0 {
 		t.PutEntry(dir, &record.Dirent{Cookie: d.Cookie, Run: true})

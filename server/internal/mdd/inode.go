@@ -142,6 +142,9 @@ func (t *Txn) Touch(n *record.Inode) {
 
 // UpdateDir adds a delta to a directory's link count, entry count and times, and makes the same change in n.
 func (t *Txn) UpdateDir(n *record.Inode, nlink int32, entries int64) {
+	if !t.NS.Has(n.FID) {
+		return
+	}
 	d := t.Env.Alloc(record.DeltaSize)
 	record.PutDelta(d, nlink, entries, t.Now, record.Stamp{Transno: t.NS.KV.Committed(), Client: t.Client})
 	t.Tx.Delta(t.NS.Tables.Inode, t.key(n.FID), d, record.DeltaAtContent)

@@ -30,21 +30,31 @@ func MayLink(c *attr.Cred, dir, n *record.Inode) error {
 // AddLink gives n a name in dir, in slot s. An orphan of O_TMPFILE stops being one.
 // Precondition: MayLink has allowed it.
 func (t *Txn) AddLink(dir, n *record.Inode, name []byte, s *Slot) error {
-	if err := t.InsertEntry(dir.FID, n.Entry(name), s); err != nil {
-		return err
-	}
-	kind, l := changelog.Hardlink, record.Link{Dir: dir.FID, Name: name}
+	kind := changelog.Hardlink
 	if n.Nlink == 0 {
 		kind = createType(n)
+	}
+	if err := t.addEntry(dir, n, name, s, kind); err != nil || !t.NS.Has(n.FID) {
+		return err
+	}
+	if n.Nlink == 0 {
 		t.DeleteOrphan(n.FID)
 		n.State &^= record.StateTmpfile
 	}
 	n.Nlink++
 	t.Touch(n)
-	n.AddParent(t.Env, l)
+	n.AddParent(t.Env, record.Link{Dir: dir.FID, Name: name})
 	t.Put(n)
-	t.LogName(kind, n, l)
-	t.UpdateDir(dir, 0, 1)
+	return nil
+}
+
+// addEntry is the directory's half of a new name for n: the entry in slot s, the counts, and the changelog's record.
+func (t *Txn) addEntry(dir, n *record.Inode, name []byte, s *Slot, kind changelog.Type) error {
+	if err := t.InsertEntry(dir.FID, n.Entry(name), s); err != nil {
+		return err
+	}
+	t.UpdateDir(dir, n.DirLinks(), 1)
+	t.LogName(kind, n, record.Link{Dir: dir.FID, Name: name})
 	return nil
 }
 
@@ -68,10 +78,7 @@ func (t *Txn) Unlink(dir, n *record.Inode, d *record.Dirent, open bool) error {
 // says that a client may have it open.
 func (t *Txn) DropLink(n *record.Inode, l record.Link, open bool) error {
 	t.Touch(n)
-	n.Nlink--
-	if n.IsDir() {
-		n.Nlink = 0
-	}
+	uncountName(n)
 	switch {
 	case n.Unread:
 		return t.Purge(n.FID)
@@ -87,6 +94,14 @@ func (t *Txn) DropLink(n *record.Inode, l record.Link, open bool) error {
 	}
 	t.Put(n)
 	return nil
+}
+
+// uncountName lowers the link count for one name. A directory loses "." with it.
+func uncountName(n *record.Inode) {
+	n.Nlink--
+	if n.IsDir() {
+		n.Nlink = 0
+	}
 }
 
 // PutOrphan records that an inode has no name.

@@ -2,6 +2,7 @@ package mdd
 
 import (
 	"fmt"
+	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
@@ -64,6 +65,8 @@ type Namespace struct {
 	Snapshots history.Catalog
 	// Index is absent until its Load, which must precede changes of layouts on a store that may have one.
 	Index *Index
+	// confinedTo is the MDT's index, or nil: see Confine.
+	confinedTo atomic.Pointer[uint32]
 
 	// HashRunsFull counts the names refused because their run was full, Orphans the orphan records.
 	HashRunsFull *stats.Counter
@@ -120,6 +123,8 @@ type Txn struct {
 	Viewer TrashViewer
 	// Gate, unless it is nil, is asked before each Get. Bind clears it.
 	Gate Gate
+	// Copies has the foreign records that can be read. Bind clears it.
+	Copies Copies
 	// Died are the inodes that the transaction ends, Removed the entries that it takes away.
 	Died    []fid.FID
 	Removed []EntryID
@@ -155,6 +160,7 @@ func (ns *Namespace) NewTxn() *Txn {
 func (t *Txn) Bind(ns *Namespace, e *env.Env) {
 	t.Viewer = nil
 	t.Gate = nil
+	t.Copies = nil
 	t.compound.KV = nil
 	t.NS = ns
 	t.Env = e

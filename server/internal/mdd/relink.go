@@ -140,6 +140,9 @@ func (ns *Namespace) stillDamaged(d *store.Damage) (damaged bool) {
 
 // overlaps reports whether a range has keys of a directory with cookies in [from, to).
 func (s *search) overlaps(dir fid.FID, from, to uint64) bool {
+	if !s.t.NS.Has(dir) {
+		return false
+	}
 	var a, b [record.DirentKeySize]byte
 	first, end := record.AppendDirentKey(a[:0], dir, from), record.AppendDirentKey(b[:0], dir, to)
 	for i := range s.ranges {

@@ -1,6 +1,7 @@
 package mdd
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -46,6 +47,12 @@ func (r *Rename) Exchange() bool { return r.Flags&RenameExchange != 0 }
 func (r *Rename) MovesDir() bool {
 	swapsDirectory := r.Exchange() && r.HasTarget && r.Other.IsDir()
 	return r.Moved.IsDir() || swapsDirectory
+}
+
+// NeedsAncestry reports whether CheckAncestry can refuse the rename.
+func (r *Rename) NeedsAncestry() bool {
+	targetIsDir := r.HasTarget && r.Other.IsDir()
+	return r.Cross() && (r.Moved.IsDir() || targetIsDir)
 }
 
 // SameInode reports whether both names lead to one inode. Such a rename succeeds and changes nothing.
@@ -103,9 +110,11 @@ func (t *Txn) ReadRename(c *attr.Cred, r *Rename) error {
 
 // CheckAncestry refuses a Cross rename that would move a directory into itself, or replace an ancestor of the old name. It returns which
 // of r.From and r.To is an ancestor of the other, the zero FID for neither. visit gets the own stamp of each directory on the way up.
+// The error is a ForeignError if the result depends on other MDTs: if the ways up from the two directories leave this MDT before they join.
 // Precondition: no directory changes its place meanwhile.
 func (t *Txn) CheckAncestry(r *Rename, visit func(record.Stamp)) (ancestor fid.FID, err error) {
 	met, err := t.walkUp(r.To, r.From, r.Source.Child, visit)
+	exitAboveTo, err := splitForeign(err)
 	switch {
 	case err != nil || met == r.From:
 		return met, err
@@ -113,6 +122,7 @@ func (t *Txn) CheckAncestry(r *Rename, visit func(record.Stamp)) (ancestor fid.F
 		return fid.FID{}, status.Invalid
 	}
 	met, err = t.walkUp(r.From, r.To, r.Target.Child, visit)
+	exitAboveFrom, err := splitForeign(err)
 	switch {
 	case r.HasTarget && met == r.Target.Child && r.Other.IsDir() && r.Exchange():
 		return fid.FID{}, status.Invalid
@@ -120,8 +130,18 @@ func (t *Txn) CheckAncestry(r *Rename, visit func(record.Stamp)) (ancestor fid.F
 		return fid.FID{}, status.NotEmpty
 	case met == r.To:
 		return met, nil
+	case err == nil && exitAboveTo != exitAboveFrom && r.NeedsAncestry():
+		return fid.FID{}, &ForeignError{cmp.Or(exitAboveTo, exitAboveFrom)}
 	}
 	return fid.FID{}, err
+}
+
+// splitForeign returns the key of a ForeignError, or else any other error.
+func splitForeign(err error) (Key, error) {
+	if e, ok := errors.AsType[*ForeignError](err); ok {
+		return e.Key, nil
+	}
+	return Key{}, err
 }
 
 // Check checks that c may do the rename, as vfs_rename of Linux does.
@@ -152,9 +172,9 @@ func (r *Rename) Check(c *attr.Cred) (err error) {
 			return err
 		}
 	}
-	sourceIsForeign := to.Flags&attr.FlagProjInh != 0 && to.ProjID != source.ProjID
-	targetIsForeign := r.Exchange() && from.Flags&attr.FlagProjInh != 0 && from.ProjID != target.ProjID
-	if sourceIsForeign || targetIsForeign {
+	sourceLeavesProject := to.Flags&attr.FlagProjInh != 0 && to.ProjID != source.ProjID
+	targetLeavesProject := r.Exchange() && from.Flags&attr.FlagProjInh != 0 && from.ProjID != target.ProjID
+	if sourceLeavesProject || targetLeavesProject {
 		return status.CrossDevice
 	}
 	if r.HasTarget && !r.Exchange() && target.IsDir() && target.Entries > 0 {
@@ -179,7 +199,7 @@ func (t *Txn) Rename(r *Rename, open bool) (err error) {
 
 // relink gives n one name for another.
 func (t *Txn) relink(n *record.Inode, old, now record.Link) error {
-	if err := n.DropParent(t.Env, old); err != nil {
+	if err := n.DropParent(t.Env, old); err != nil || !t.NS.Has(n.FID) {
 		return err
 	}
 	n.AddParent(t.Env, now)
@@ -261,8 +281,10 @@ func (t *Txn) putWhiteout(r *Rename, dir *record.Inode) error {
 		return err
 	}
 	n.Flags = 0
-	t.PutNew(n)
-	t.UseFID(n.FID)
+	if t.NS.Has(n.FID) {
+		t.PutNew(n)
+		t.UseFID(n.FID)
+	}
 	r.Source.Kind = n.Kind()
 	r.Source.Child = n.FID
 	t.PutEntry(dir.FID, &r.Source)

@@ -24,6 +24,10 @@ type TrashViewer interface {
 
 // dropName is DropLink by way of the trash, if the transaction asks for that.
 func (t *Txn) dropName(dir, n *record.Inode, name []byte, open bool) error {
+	if !t.NS.Has(n.FID) {
+		uncountName(n) // The changelog tells whether it was the last.
+		return nil
+	}
 	l := record.Link{Dir: dir.FID, Name: name}
 	isMigrationFile := n.IsFile() && bytes.HasPrefix(name, []byte(virtual.MigratePrefix))
 	if !t.ToTrash || n.Unread || n.State&record.StateLost != 0 || isMigrationFile {
@@ -121,7 +125,13 @@ func (t *Txn) Untrash(n *record.Inode) {
 // GetTrashed returns an entry as the table has it now. The error is store.ErrNotFound if it has left the trash.
 func (t *Txn) GetTrashed(e *record.Trashed) (record.Trashed, error) {
 	key, _ := e.Encode(t.Env)
-	value, err := t.NS.KV.Get(t.Env, t.NS.Tables.Trash, key)
+	var value []byte
+	var err error
+	if t.NS.Has(e.FID) {
+		value, err = t.NS.KV.Get(t.Env, t.NS.Tables.Trash, key)
+	} else {
+		value, err = t.Copies.get(Key{Kind: KeyTrashed, FID: e.FID, Name: string(key)})
+	}
 	if err != nil {
 		return record.Trashed{}, err
 	}
@@ -181,13 +191,13 @@ func MayRestore(c *attr.Cred, dir, n *record.Inode, e *record.Trashed) error {
 // Restore takes entry e out of the trash, and gives its inode n a name in dir, in slot s.
 // Precondition: Restorable, and MayRestore has allowed it.
 func (t *Txn) Restore(dir, n *record.Inode, e *record.Trashed, name []byte, s *Slot) error {
-	if e.Link {
+	if e.Link && t.NS.Has(n.FID) {
 		t.deleteTrashed(e)
 	}
 	if !n.InTrash() {
 		return t.AddLink(dir, n, name, s)
 	}
-	if err := t.InsertEntry(dir.FID, n.Entry(name), s); err != nil {
+	if err := t.addEntry(dir, n, name, s, createType(n)); err != nil || !t.NS.Has(n.FID) {
 		return err
 	}
 	last := n.Trashed()
@@ -204,8 +214,6 @@ func (t *Txn) Restore(dir, n *record.Inode, e *record.Trashed, name []byte, s *S
 	t.Touch(n)
 	n.AddParent(t.Env, l)
 	t.Put(n)
-	t.LogName(createType(n), n, l)
-	t.UpdateDir(dir, n.DirLinks(), 1)
 	return nil
 }
 

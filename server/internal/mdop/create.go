@@ -34,7 +34,7 @@ func (o *Op) PrepareCreate(ctx context.Context, c *Create) error {
 	if err := o.checkCreate(c); err != nil {
 		return err
 	}
-	if !o.compound {
+	if !o.lockedByCaller {
 		o.Deps.Add(c.Dir.Own)
 		if !c.Tmpfile {
 			o.Deps.Absent(c.Parent, &c.free)
@@ -53,7 +53,7 @@ func (o *Op) ApplyCreate(c *Create, layout []byte) error {
 }
 
 func (o *Op) lockCreate(ctx context.Context, c *Create) error {
-	if o.compound {
+	if o.lockedByCaller {
 		return nil
 	}
 	o.Locks.Reset()
@@ -61,7 +61,7 @@ func (o *Op) lockCreate(ctx context.Context, c *Create) error {
 		o.Locks.Dir(c.Parent, ldlm.CR)
 	} else {
 		o.Locks.Dir(c.Parent, ldlm.CW)
-		o.Locks.name(c.Parent, o.core.NS.Key.Hash(c.Name))
+		o.Locks.Name(c.Parent, o.core.NS.Key.Hash(c.Name))
 	}
 	if err := o.LockAll(ctx); err != nil {
 		return err

@@ -21,6 +21,7 @@
 //   - commit on share: an operation that depends on another client's uncommitted change waits for that commit.
 //   - replay: an operation that an earlier start has replied to, done again with the same result.
 //   - compound: a transaction of many changes, under locks that its caller has taken for all of them.
+//   - trial: an operation on copies of records, which tells whether a change of several MDTs is allowed (copies.go).
 //
 // Invariant: a replay makes the change of its first run, with its stamps and times, or is refused and makes none. An
 // unlink whose file was lost succeeds without a change.

@@ -35,25 +35,22 @@ type Link struct {
 // error is status.Exist.
 // Precondition: the name is valid, and the transaction is not compound.
 func (o *Op) PrepareLink(ctx context.Context, l *Link) error {
+	if o.lockedByCaller {
+		return o.checkLink(l)
+	}
 	bits := ldlm.Update
 	if l.Trashed != nil {
 		bits = nameBits
 	}
 	o.Locks.Reset()
 	o.Locks.Dir(l.Parent, ldlm.CW)
-	o.Locks.name(l.Parent, o.core.NS.Key.Hash(l.Name))
+	o.Locks.Name(l.Parent, o.core.NS.Key.Hash(l.Name))
 	o.Locks.Child(l.FID, ldlm.EX, bits, false)
-	err := o.LockAll(ctx)
-	if err != nil {
+	if err := o.LockAll(ctx); err != nil {
 		return err
 	}
 	o.Locks.mark(l.Parent)
-	if l.Trashed != nil {
-		err = o.checkRestore(l)
-	} else {
-		err = o.checkLink(l)
-	}
-	if err != nil {
+	if err := o.checkLink(l); err != nil {
 		return err
 	}
 	o.Deps.Add(l.Dir.Own)
@@ -70,6 +67,9 @@ func (o *Op) ApplyLink(l *Link) error {
 }
 
 func (o *Op) checkLink(l *Link) (err error) {
+	if l.Trashed != nil {
+		return o.checkRestore(l)
+	}
 	if err := o.Txn.GetDir(o.By.Cred, l.Parent, &l.Dir); err != nil {
 		return err
 	}

@@ -86,7 +86,8 @@ func (s *LockSet) Dir(f fid.FID, m ldlm.Mode) {
 	s.add(want{res: ldlm.InodeRes(f), mode: m, bits: ldlm.Update, level: levelDir})
 }
 
-func (s *LockSet) name(f fid.FID, h record.NameHash) {
+// Name names the lock of those names of a directory that have one hash.
+func (s *LockSet) Name(f fid.FID, h record.NameHash) {
 	s.add(want{res: ldlm.NameRes(f, uint64(h)), mode: ldlm.EX, bits: ldlm.Update, level: levelName})
 }
 

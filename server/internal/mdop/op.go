@@ -30,8 +30,8 @@ type Op struct {
 	admitted bool
 	// inReserve says that Freeing or Writing was admitted on a full device that has snapshots.
 	inReserve bool
-	// compound says that BeginCompound has started the transaction.
-	compound bool
+	// lockedByCaller says that the Prepare methods only read and check: in a compound transaction, and with copies.
+	lockedByCaller bool
 	// pooled says that Core.Own has made the Op and its Env.
 	pooled bool
 }
@@ -43,7 +43,7 @@ func (o *Op) Start(c *Core, e *env.Env) {
 	o.Env = e
 	o.By = mdd.Origin{Now: attr.TimeOf(c.Clock())}
 	o.admitted = false
-	o.compound = false
+	o.lockedByCaller = false
 	o.Txn.Bind(c.NS, e)
 	o.Locks.start(c.Locks, &c.users, e)
 	o.Deps.start(&c.Sharing)
@@ -123,7 +123,7 @@ func (o *Op) retryIfPresent(scratch *record.Inode, dirs ...fid.FID) (retry bool,
 
 // Begin starts the transaction of an operation without dependencies.
 func (o *Op) Begin() {
-	o.compound = false
+	o.lockedByCaller = false
 	o.Txn.Begin(o.By)
 }
 
@@ -143,7 +143,7 @@ func (o *Op) BeginAfter(ctx context.Context, stamps ...record.Stamp) error {
 // BeginCompound starts a transaction of many changes. From here on the Prepare methods only read and check.
 // Precondition: the caller has locked all inodes that the changes touch, and other clients' changes of these are on disk.
 func (o *Op) BeginCompound() {
-	o.compound = true
+	o.lockedByCaller = true
 	o.Txn.BeginCompound(o.By)
 }
 

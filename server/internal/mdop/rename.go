@@ -6,6 +6,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // errCompoundMove refuses what needs the rename lock, which a compound transaction does not have.
@@ -14,8 +15,8 @@ var errCompoundMove = status.Errorf(status.Protocol, "no client may defer the mo
 // PrepareRename locks both names and their inodes, and checks that the caller may do the rename.
 // Precondition: names and flags are valid, and nobody else uses the FID of a whiteout.
 func (o *Op) PrepareRename(ctx context.Context, r *mdd.Rename) error {
-	if o.compound {
-		return o.checkCompoundRename(r)
+	if o.lockedByCaller {
+		return o.checkRename(r)
 	}
 	if err := o.lockByName(func() (bool, error) { return o.lockRename(ctx, r) }); err != nil {
 		return err
@@ -40,12 +41,19 @@ func (o *Op) ApplyRename(r *mdd.Rename) error {
 	return o.Txn.Rename(r, r.HasTarget && o.mayBeOpen(r.Other.FID))
 }
 
-func (o *Op) checkCompoundRename(r *mdd.Rename) error {
+// checkRename is PrepareRename under the caller's locks.
+func (o *Op) checkRename(r *mdd.Rename) error {
 	if err := o.Txn.ReadRename(o.By.Cred, r); err != nil || r.SameInode() {
 		return err
 	}
-	if r.Cross() && r.MovesDir() {
+	isCompound := o.Txn.Copies == nil
+	if isCompound && r.Cross() && r.MovesDir() {
 		return errCompoundMove
+	}
+	if !isCompound && r.NeedsAncestry() {
+		if _, err := o.Txn.CheckAncestry(r, func(record.Stamp) {}); err != nil {
+			return err
+		}
 	}
 	return r.Check(o.By.Cred)
 }
@@ -71,8 +79,8 @@ func (o *Op) lockRename(ctx context.Context, r *mdd.Rename) (retry bool, err err
 	if err := o.nameRenameDirs(ctx, r); err != nil {
 		return false, err
 	}
-	o.Locks.name(r.From, o.core.NS.Key.Hash(r.FromName))
-	o.Locks.name(r.To, o.core.NS.Key.Hash(r.ToName))
+	o.Locks.Name(r.From, o.core.NS.Key.Hash(r.FromName))
+	o.Locks.Name(r.To, o.core.NS.Key.Hash(r.ToName))
 	o.Locks.Child(source, ldlm.EX, ldlm.Lookup|ldlm.Update, r.Moved.IsDir())
 	if hadTarget {
 		bits := removalBits(&r.Other)

@@ -33,7 +33,7 @@ var ErrFileLost = errors.New("mdt: the create of the removed file was lost")
 
 // PrepareUnlink locks the name and its inode, and checks that the caller may remove it.
 func (o *Op) PrepareUnlink(ctx context.Context, u *Unlink) error {
-	if o.compound {
+	if o.lockedByCaller {
 		return o.checkUnlink(u)
 	}
 	err := o.lockByName(func() (bool, error) { return o.lockUnlink(ctx, u) })
@@ -103,7 +103,7 @@ func (o *Op) lockUnlink(ctx context.Context, u *Unlink) (retry bool, err error) 
 	}
 	o.Locks.Reset()
 	o.Locks.Dir(u.Parent, ldlm.CW)
-	o.Locks.name(u.Parent, o.core.NS.Key.Hash(u.Name))
+	o.Locks.Name(u.Parent, o.core.NS.Key.Hash(u.Name))
 	o.Locks.Child(locked, ldlm.EX, removalBits(&u.Inode), u.Rmdir)
 	if ok, err := o.acquire(ctx); !ok {
 		return true, err
