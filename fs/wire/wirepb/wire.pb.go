@@ -450,6 +450,124 @@ func (SnapshotRequest_Cut_Part) EnumDescriptor() ([]byte, []int) {
 	return file_wire_proto_rawDescGZIP(), []int{154, 0, 0}
 }
 
+type CrossOp_Kind int32
+
+const (
+	CrossOp_NONE   CrossOp_Kind = 0
+	CrossOp_MKDIR  CrossOp_Kind = 1
+	CrossOp_LINK   CrossOp_Kind = 2
+	CrossOp_UNLINK CrossOp_Kind = 3
+	CrossOp_RMDIR  CrossOp_Kind = 4
+	CrossOp_RENAME CrossOp_Kind = 5
+)
+
+// Enum value maps for CrossOp_Kind.
+var (
+	CrossOp_Kind_name = map[int32]string{
+		0: "NONE",
+		1: "MKDIR",
+		2: "LINK",
+		3: "UNLINK",
+		4: "RMDIR",
+		5: "RENAME",
+	}
+	CrossOp_Kind_value = map[string]int32{
+		"NONE":   0,
+		"MKDIR":  1,
+		"LINK":   2,
+		"UNLINK": 3,
+		"RMDIR":  4,
+		"RENAME": 5,
+	}
+)
+
+func (x CrossOp_Kind) Enum() *CrossOp_Kind {
+	p := new(CrossOp_Kind)
+	*p = x
+	return p
+}
+
+func (x CrossOp_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CrossOp_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_wire_proto_enumTypes[6].Descriptor()
+}
+
+func (CrossOp_Kind) Type() protoreflect.EnumType {
+	return &file_wire_proto_enumTypes[6]
+}
+
+func (x CrossOp_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CrossOp_Kind.Descriptor instead.
+func (CrossOp_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{176, 0}
+}
+
+// Role decides how the record is locked.
+type CrossRecord_Role int32
+
+const (
+	CrossRecord_NONE   CrossRecord_Role = 0
+	CrossRecord_PARENT CrossRecord_Role = 1
+	CrossRecord_CHILD  CrossRecord_Role = 2
+	// VICTIM is a child that loses its name.
+	CrossRecord_VICTIM   CrossRecord_Role = 3
+	CrossRecord_ANCESTOR CrossRecord_Role = 4
+	CrossRecord_NAME     CrossRecord_Role = 5
+)
+
+// Enum value maps for CrossRecord_Role.
+var (
+	CrossRecord_Role_name = map[int32]string{
+		0: "NONE",
+		1: "PARENT",
+		2: "CHILD",
+		3: "VICTIM",
+		4: "ANCESTOR",
+		5: "NAME",
+	}
+	CrossRecord_Role_value = map[string]int32{
+		"NONE":     0,
+		"PARENT":   1,
+		"CHILD":    2,
+		"VICTIM":   3,
+		"ANCESTOR": 4,
+		"NAME":     5,
+	}
+)
+
+func (x CrossRecord_Role) Enum() *CrossRecord_Role {
+	p := new(CrossRecord_Role)
+	*p = x
+	return p
+}
+
+func (x CrossRecord_Role) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CrossRecord_Role) Descriptor() protoreflect.EnumDescriptor {
+	return file_wire_proto_enumTypes[7].Descriptor()
+}
+
+func (CrossRecord_Role) Type() protoreflect.EnumType {
+	return &file_wire_proto_enumTypes[7]
+}
+
+func (x CrossRecord_Role) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CrossRecord_Role.Descriptor instead.
+func (CrossRecord_Role) EnumDescriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{177, 0}
+}
+
 type Empty struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -16177,6 +16295,413 @@ func (x *StepDownReply) GetState() uint32 {
 	return 0
 }
 
+// CrossOp is a change of names that involves several MDTs: see package crossop. It names inodes by their numbers.
+type CrossOp struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  CrossOp_Kind           `protobuf:"varint,1,opt,name=kind,proto3,enum=strake.wire.CrossOp_Kind" json:"kind,omitempty"`
+	// dir and name are the name that is made or removed. A rename moves it to to_dir and to_name.
+	Dir    uint64 `protobuf:"varint,2,opt,name=dir,proto3" json:"dir,omitempty"`
+	Name   []byte `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	ToDir  uint64 `protobuf:"varint,4,opt,name=to_dir,json=toDir,proto3" json:"to_dir,omitempty"`
+	ToName []byte `protobuf:"bytes,5,opt,name=to_name,json=toName,proto3" json:"to_name,omitempty"`
+	// ino is the new directory, the inode that is linked, or a rename's whiteout.
+	Ino uint64 `protobuf:"varint,6,opt,name=ino,proto3" json:"ino,omitempty"`
+	// flags are those of renameat2(2).
+	Flags uint32 `protobuf:"varint,7,opt,name=flags,proto3" json:"flags,omitempty"`
+	// mode and layout are those of a new directory, and project that of any new inode.
+	Mode    uint32 `protobuf:"varint,8,opt,name=mode,proto3" json:"mode,omitempty"`
+	Layout  []byte `protobuf:"bytes,9,opt,name=layout,proto3" json:"layout,omitempty"`
+	Project uint32 `protobuf:"varint,10,opt,name=project,proto3" json:"project,omitempty"`
+	// trash, if present, sends the name that is removed or replaced to the trash.
+	Trash *Remover `protobuf:"bytes,11,opt,name=trash,proto3" json:"trash,omitempty"`
+	// restored_key and restored_value are the entry of the trash that a link restores.
+	RestoredKey   []byte `protobuf:"bytes,12,opt,name=restored_key,json=restoredKey,proto3" json:"restored_key,omitempty"`
+	RestoredValue []byte `protobuf:"bytes,13,opt,name=restored_value,json=restoredValue,proto3" json:"restored_value,omitempty"`
+	// client is the uuid of the client that asks. nid and job go into the changelog.
+	Client        []byte `protobuf:"bytes,14,opt,name=client,proto3" json:"client,omitempty"`
+	Nid           []byte `protobuf:"bytes,15,opt,name=nid,proto3" json:"nid,omitempty"`
+	Job           []byte `protobuf:"bytes,16,opt,name=job,proto3" json:"job,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CrossOp) Reset() {
+	*x = CrossOp{}
+	mi := &file_wire_proto_msgTypes[176]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CrossOp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CrossOp) ProtoMessage() {}
+
+func (x *CrossOp) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[176]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CrossOp.ProtoReflect.Descriptor instead.
+func (*CrossOp) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{176}
+}
+
+func (x *CrossOp) GetKind() CrossOp_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return CrossOp_NONE
+}
+
+func (x *CrossOp) GetDir() uint64 {
+	if x != nil {
+		return x.Dir
+	}
+	return 0
+}
+
+func (x *CrossOp) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *CrossOp) GetToDir() uint64 {
+	if x != nil {
+		return x.ToDir
+	}
+	return 0
+}
+
+func (x *CrossOp) GetToName() []byte {
+	if x != nil {
+		return x.ToName
+	}
+	return nil
+}
+
+func (x *CrossOp) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *CrossOp) GetFlags() uint32 {
+	if x != nil {
+		return x.Flags
+	}
+	return 0
+}
+
+func (x *CrossOp) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *CrossOp) GetLayout() []byte {
+	if x != nil {
+		return x.Layout
+	}
+	return nil
+}
+
+func (x *CrossOp) GetProject() uint32 {
+	if x != nil {
+		return x.Project
+	}
+	return 0
+}
+
+func (x *CrossOp) GetTrash() *Remover {
+	if x != nil {
+		return x.Trash
+	}
+	return nil
+}
+
+func (x *CrossOp) GetRestoredKey() []byte {
+	if x != nil {
+		return x.RestoredKey
+	}
+	return nil
+}
+
+func (x *CrossOp) GetRestoredValue() []byte {
+	if x != nil {
+		return x.RestoredValue
+	}
+	return nil
+}
+
+func (x *CrossOp) GetClient() []byte {
+	if x != nil {
+		return x.Client
+	}
+	return nil
+}
+
+func (x *CrossOp) GetNid() []byte {
+	if x != nil {
+		return x.Nid
+	}
+	return nil
+}
+
+func (x *CrossOp) GetJob() []byte {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+// CrossRecord is a record that a cross operation reads. kind, ino and name are its mdd.Key.
+type CrossRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Ino           uint64                 `protobuf:"varint,2,opt,name=ino,proto3" json:"ino,omitempty"`
+	Name          []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Role          CrossRecord_Role       `protobuf:"varint,4,opt,name=role,proto3,enum=strake.wire.CrossRecord_Role" json:"role,omitempty"`
+	Value         []byte                 `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CrossRecord) Reset() {
+	*x = CrossRecord{}
+	mi := &file_wire_proto_msgTypes[177]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CrossRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CrossRecord) ProtoMessage() {}
+
+func (x *CrossRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[177]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CrossRecord.ProtoReflect.Descriptor instead.
+func (*CrossRecord) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{177}
+}
+
+func (x *CrossRecord) GetKind() uint32 {
+	if x != nil {
+		return x.Kind
+	}
+	return 0
+}
+
+func (x *CrossRecord) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *CrossRecord) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *CrossRecord) GetRole() CrossRecord_Role {
+	if x != nil {
+		return x.Role
+	}
+	return CrossRecord_NONE
+}
+
+func (x *CrossRecord) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+// CrossPart is what one MDT prepares. The reply is the same message with the records' values.
+type CrossPart struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Records []*CrossRecord         `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// client is as in CrossOp.
+	Client     []byte `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	RenameLock bool   `protobuf:"varint,3,opt,name=rename_lock,json=renameLock,proto3" json:"rename_lock,omitempty"`
+	// frees says that the MDT only removes records, which it may do when it is full.
+	Frees bool `protobuf:"varint,4,opt,name=frees,proto3" json:"frees,omitempty"`
+	// charged, if present, needs the quota for a new inode.
+	Charged       *CrossPart_Owner `protobuf:"bytes,5,opt,name=charged,proto3" json:"charged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CrossPart) Reset() {
+	*x = CrossPart{}
+	mi := &file_wire_proto_msgTypes[178]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CrossPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CrossPart) ProtoMessage() {}
+
+func (x *CrossPart) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[178]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CrossPart.ProtoReflect.Descriptor instead.
+func (*CrossPart) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{178}
+}
+
+func (x *CrossPart) GetRecords() []*CrossRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *CrossPart) GetClient() []byte {
+	if x != nil {
+		return x.Client
+	}
+	return nil
+}
+
+func (x *CrossPart) GetRenameLock() bool {
+	if x != nil {
+		return x.RenameLock
+	}
+	return false
+}
+
+func (x *CrossPart) GetFrees() bool {
+	if x != nil {
+		return x.Frees
+	}
+	return false
+}
+
+func (x *CrossPart) GetCharged() *CrossPart_Owner {
+	if x != nil {
+		return x.Charged
+	}
+	return nil
+}
+
+// CrossChange is a decision, as MDT 0 stores it and the participants apply it.
+type CrossChange struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Op      *CrossOp               `protobuf:"bytes,1,opt,name=op,proto3" json:"op,omitempty"`
+	Records []*CrossRecord         `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
+	// uid, gid and umask are the caller's.
+	Uid           uint32 `protobuf:"varint,3,opt,name=uid,proto3" json:"uid,omitempty"`
+	Gid           uint32 `protobuf:"varint,4,opt,name=gid,proto3" json:"gid,omitempty"`
+	Umask         uint32 `protobuf:"varint,5,opt,name=umask,proto3" json:"umask,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CrossChange) Reset() {
+	*x = CrossChange{}
+	mi := &file_wire_proto_msgTypes[179]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CrossChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CrossChange) ProtoMessage() {}
+
+func (x *CrossChange) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[179]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CrossChange.ProtoReflect.Descriptor instead.
+func (*CrossChange) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{179}
+}
+
+func (x *CrossChange) GetOp() *CrossOp {
+	if x != nil {
+		return x.Op
+	}
+	return nil
+}
+
+func (x *CrossChange) GetRecords() []*CrossRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *CrossChange) GetUid() uint32 {
+	if x != nil {
+		return x.Uid
+	}
+	return 0
+}
+
+func (x *CrossChange) GetGid() uint32 {
+	if x != nil {
+		return x.Gid
+	}
+	return 0
+}
+
+func (x *CrossChange) GetUmask() uint32 {
+	if x != nil {
+		return x.Umask
+	}
+	return 0
+}
+
 type ParentsReply_Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -16188,7 +16713,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[176]
+	mi := &file_wire_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16200,7 +16725,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[176]
+	mi := &file_wire_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16254,7 +16779,7 @@ type Placement_Parity struct {
 
 func (x *Placement_Parity) Reset() {
 	*x = Placement_Parity{}
-	mi := &file_wire_proto_msgTypes[177]
+	mi := &file_wire_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16266,7 +16791,7 @@ func (x *Placement_Parity) String() string {
 func (*Placement_Parity) ProtoMessage() {}
 
 func (x *Placement_Parity) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[177]
+	mi := &file_wire_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16332,7 +16857,7 @@ type SnapshotRequest_Cut struct {
 
 func (x *SnapshotRequest_Cut) Reset() {
 	*x = SnapshotRequest_Cut{}
-	mi := &file_wire_proto_msgTypes[178]
+	mi := &file_wire_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16344,7 +16869,7 @@ func (x *SnapshotRequest_Cut) String() string {
 func (*SnapshotRequest_Cut) ProtoMessage() {}
 
 func (x *SnapshotRequest_Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[178]
+	mi := &file_wire_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16393,6 +16918,66 @@ func (x *SnapshotRequest_Cut) GetOwners() []*Object {
 		return x.Owners
 	}
 	return nil
+}
+
+type CrossPart_Owner struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Uid           uint32                 `protobuf:"varint,1,opt,name=uid,proto3" json:"uid,omitempty"`
+	Gid           uint32                 `protobuf:"varint,2,opt,name=gid,proto3" json:"gid,omitempty"`
+	Project       uint32                 `protobuf:"varint,3,opt,name=project,proto3" json:"project,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CrossPart_Owner) Reset() {
+	*x = CrossPart_Owner{}
+	mi := &file_wire_proto_msgTypes[183]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CrossPart_Owner) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CrossPart_Owner) ProtoMessage() {}
+
+func (x *CrossPart_Owner) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[183]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CrossPart_Owner.ProtoReflect.Descriptor instead.
+func (*CrossPart_Owner) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{178, 0}
+}
+
+func (x *CrossPart_Owner) GetUid() uint32 {
+	if x != nil {
+		return x.Uid
+	}
+	return 0
+}
+
+func (x *CrossPart_Owner) GetGid() uint32 {
+	if x != nil {
+		return x.Gid
+	}
+	return 0
+}
+
+func (x *CrossPart_Owner) GetProject() uint32 {
+	if x != nil {
+		return x.Project
+	}
+	return 0
 }
 
 var File_wire_proto protoreflect.FileDescriptor
@@ -17919,7 +18504,66 @@ const file_wire_proto_rawDesc = "" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\"%\n" +
 	"\rStepDownReply\x12\x14\n" +
-	"\x05state\x18\x01 \x01(\rR\x05stateB+Z)github.com/strakefs/strake/fs/wire/wirepbb\x06proto3"
+	"\x05state\x18\x01 \x01(\rR\x05state\"\xf8\x03\n" +
+	"\aCrossOp\x12-\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x19.strake.wire.CrossOp.KindR\x04kind\x12\x10\n" +
+	"\x03dir\x18\x02 \x01(\x04R\x03dir\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\fR\x04name\x12\x15\n" +
+	"\x06to_dir\x18\x04 \x01(\x04R\x05toDir\x12\x17\n" +
+	"\ato_name\x18\x05 \x01(\fR\x06toName\x12\x10\n" +
+	"\x03ino\x18\x06 \x01(\x04R\x03ino\x12\x14\n" +
+	"\x05flags\x18\a \x01(\rR\x05flags\x12\x12\n" +
+	"\x04mode\x18\b \x01(\rR\x04mode\x12\x16\n" +
+	"\x06layout\x18\t \x01(\fR\x06layout\x12\x18\n" +
+	"\aproject\x18\n" +
+	" \x01(\rR\aproject\x12*\n" +
+	"\x05trash\x18\v \x01(\v2\x14.strake.wire.RemoverR\x05trash\x12!\n" +
+	"\frestored_key\x18\f \x01(\fR\vrestoredKey\x12%\n" +
+	"\x0erestored_value\x18\r \x01(\fR\rrestoredValue\x12\x16\n" +
+	"\x06client\x18\x0e \x01(\fR\x06client\x12\x10\n" +
+	"\x03nid\x18\x0f \x01(\fR\x03nid\x12\x10\n" +
+	"\x03job\x18\x10 \x01(\fR\x03job\"H\n" +
+	"\x04Kind\x12\b\n" +
+	"\x04NONE\x10\x00\x12\t\n" +
+	"\x05MKDIR\x10\x01\x12\b\n" +
+	"\x04LINK\x10\x02\x12\n" +
+	"\n" +
+	"\x06UNLINK\x10\x03\x12\t\n" +
+	"\x05RMDIR\x10\x04\x12\n" +
+	"\n" +
+	"\x06RENAME\x10\x05\"\xdd\x01\n" +
+	"\vCrossRecord\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x10\n" +
+	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\fR\x04name\x121\n" +
+	"\x04role\x18\x04 \x01(\x0e2\x1d.strake.wire.CrossRecord.RoleR\x04role\x12\x14\n" +
+	"\x05value\x18\x05 \x01(\fR\x05value\"K\n" +
+	"\x04Role\x12\b\n" +
+	"\x04NONE\x10\x00\x12\n" +
+	"\n" +
+	"\x06PARENT\x10\x01\x12\t\n" +
+	"\x05CHILD\x10\x02\x12\n" +
+	"\n" +
+	"\x06VICTIM\x10\x03\x12\f\n" +
+	"\bANCESTOR\x10\x04\x12\b\n" +
+	"\x04NAME\x10\x05\"\x8d\x02\n" +
+	"\tCrossPart\x122\n" +
+	"\arecords\x18\x01 \x03(\v2\x18.strake.wire.CrossRecordR\arecords\x12\x16\n" +
+	"\x06client\x18\x02 \x01(\fR\x06client\x12\x1f\n" +
+	"\vrename_lock\x18\x03 \x01(\bR\n" +
+	"renameLock\x12\x14\n" +
+	"\x05frees\x18\x04 \x01(\bR\x05frees\x126\n" +
+	"\acharged\x18\x05 \x01(\v2\x1c.strake.wire.CrossPart.OwnerR\acharged\x1aE\n" +
+	"\x05Owner\x12\x10\n" +
+	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
+	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x18\n" +
+	"\aproject\x18\x03 \x01(\rR\aproject\"\xa1\x01\n" +
+	"\vCrossChange\x12$\n" +
+	"\x02op\x18\x01 \x01(\v2\x14.strake.wire.CrossOpR\x02op\x122\n" +
+	"\arecords\x18\x02 \x03(\v2\x18.strake.wire.CrossRecordR\arecords\x12\x10\n" +
+	"\x03uid\x18\x03 \x01(\rR\x03uid\x12\x10\n" +
+	"\x03gid\x18\x04 \x01(\rR\x03gid\x12\x14\n" +
+	"\x05umask\x18\x05 \x01(\rR\x05umaskB+Z)github.com/strakefs/strake/fs/wire/wirepbb\x06proto3"
 
 var (
 	file_wire_proto_rawDescOnce sync.Once
@@ -17933,8 +18577,8 @@ func file_wire_proto_rawDescGZIP() []byte {
 	return file_wire_proto_rawDescData
 }
 
-var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 179)
+var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 184)
 var file_wire_proto_goTypes = []any{
 	(ConnectReply_Verdict)(0),     // 0: strake.wire.ConnectReply.Verdict
 	(MirrorRequest_Verb)(0),       // 1: strake.wire.MirrorRequest.Verb
@@ -17942,346 +18586,360 @@ var file_wire_proto_goTypes = []any{
 	(HistoryRequest_Verb)(0),      // 3: strake.wire.HistoryRequest.Verb
 	(SnapshotRequest_Verb)(0),     // 4: strake.wire.SnapshotRequest.Verb
 	(SnapshotRequest_Cut_Part)(0), // 5: strake.wire.SnapshotRequest.Cut.Part
-	(*Empty)(nil),                 // 6: strake.wire.Empty
-	(*ErrorReply)(nil),            // 7: strake.wire.ErrorReply
-	(*Caller)(nil),                // 8: strake.wire.Caller
-	(*Attr)(nil),                  // 9: strake.wire.Attr
-	(*ConnectRequest)(nil),        // 10: strake.wire.ConnectRequest
-	(*Position)(nil),              // 11: strake.wire.Position
-	(*Proof)(nil),                 // 12: strake.wire.Proof
-	(*ProveRequest)(nil),          // 13: strake.wire.ProveRequest
-	(*OutdatedObject)(nil),        // 14: strake.wire.OutdatedObject
-	(*ProveReply)(nil),            // 15: strake.wire.ProveReply
-	(*ConnectReply)(nil),          // 16: strake.wire.ConnectReply
-	(*ReplayRequest)(nil),         // 17: strake.wire.ReplayRequest
-	(*ReplayDoneRequest)(nil),     // 18: strake.wire.ReplayDoneRequest
-	(*InspectRequest)(nil),        // 19: strake.wire.InspectRequest
-	(*DamagedRange)(nil),          // 20: strake.wire.DamagedRange
-	(*InspectReply)(nil),          // 21: strake.wire.InspectReply
-	(*Problem)(nil),               // 22: strake.wire.Problem
-	(*RepairRequest)(nil),         // 23: strake.wire.RepairRequest
-	(*RepairReply)(nil),           // 24: strake.wire.RepairReply
-	(*StatfsRequest)(nil),         // 25: strake.wire.StatfsRequest
-	(*OstPoll)(nil),               // 26: strake.wire.OstPoll
-	(*OstPolled)(nil),             // 27: strake.wire.OstPolled
-	(*StatfsReply)(nil),           // 28: strake.wire.StatfsReply
-	(*OstSum)(nil),                // 29: strake.wire.OstSum
-	(*OstSpace)(nil),              // 30: strake.wire.OstSpace
-	(*DamagedRequest)(nil),        // 31: strake.wire.DamagedRequest
-	(*DamagedReply)(nil),          // 32: strake.wire.DamagedReply
-	(*LVB)(nil),                   // 33: strake.wire.LVB
-	(*EnqueueRequest)(nil),        // 34: strake.wire.EnqueueRequest
-	(*EnqueueReply)(nil),          // 35: strake.wire.EnqueueReply
-	(*LockWant)(nil),              // 36: strake.wire.LockWant
-	(*LockGrant)(nil),             // 37: strake.wire.LockGrant
-	(*ConvertRequest)(nil),        // 38: strake.wire.ConvertRequest
-	(*ConvertReply)(nil),          // 39: strake.wire.ConvertReply
-	(*CancelRequest)(nil),         // 40: strake.wire.CancelRequest
-	(*CachedOpen)(nil),            // 41: strake.wire.CachedOpen
-	(*CancelReply)(nil),           // 42: strake.wire.CancelReply
-	(*ProlongRequest)(nil),        // 43: strake.wire.ProlongRequest
-	(*ProlongReply)(nil),          // 44: strake.wire.ProlongReply
-	(*FlockRequest)(nil),          // 45: strake.wire.FlockRequest
-	(*FlockReply)(nil),            // 46: strake.wire.FlockReply
-	(*BlockingAST)(nil),           // 47: strake.wire.BlockingAST
-	(*BlockingBatch)(nil),         // 48: strake.wire.BlockingBatch
-	(*BlockingBatchReply)(nil),    // 49: strake.wire.BlockingBatchReply
-	(*CompletionAST)(nil),         // 50: strake.wire.CompletionAST
-	(*GlimpseAST)(nil),            // 51: strake.wire.GlimpseAST
-	(*GlimpseReply)(nil),          // 52: strake.wire.GlimpseReply
-	(*Target)(nil),                // 53: strake.wire.Target
-	(*Integrity)(nil),             // 54: strake.wire.Integrity
-	(*Damage)(nil),                // 55: strake.wire.Damage
-	(*RegisterRequest)(nil),       // 56: strake.wire.RegisterRequest
-	(*RegisterReply)(nil),         // 57: strake.wire.RegisterReply
-	(*ConfigRequest)(nil),         // 58: strake.wire.ConfigRequest
-	(*Param)(nil),                 // 59: strake.wire.Param
-	(*Pool)(nil),                  // 60: strake.wire.Pool
-	(*Config)(nil),                // 61: strake.wire.Config
-	(*OtherKey)(nil),              // 62: strake.wire.OtherKey
-	(*ConfigPage)(nil),            // 63: strake.wire.ConfigPage
-	(*ReportRequest)(nil),         // 64: strake.wire.ReportRequest
-	(*TellRequest)(nil),           // 65: strake.wire.TellRequest
-	(*TellReply)(nil),             // 66: strake.wire.TellReply
-	(*GatherRequest)(nil),         // 67: strake.wire.GatherRequest
-	(*Told)(nil),                  // 68: strake.wire.Told
-	(*GatherReply)(nil),           // 69: strake.wire.GatherReply
-	(*AskRequest)(nil),            // 70: strake.wire.AskRequest
-	(*AskReply)(nil),              // 71: strake.wire.AskReply
-	(*QuotaAsk)(nil),              // 72: strake.wire.QuotaAsk
-	(*QuotaAskReply)(nil),         // 73: strake.wire.QuotaAskReply
-	(*QuotaSlaveRequest)(nil),     // 74: strake.wire.QuotaSlaveRequest
-	(*QuotaID)(nil),               // 75: strake.wire.QuotaID
-	(*QuotaShare)(nil),            // 76: strake.wire.QuotaShare
-	(*QuotaSlaveReply)(nil),       // 77: strake.wire.QuotaSlaveReply
-	(*QuotaRecall)(nil),           // 78: strake.wire.QuotaRecall
-	(*QuotaLimits)(nil),           // 79: strake.wire.QuotaLimits
-	(*QuotactlRequest)(nil),       // 80: strake.wire.QuotactlRequest
-	(*QuotactlReply)(nil),         // 81: strake.wire.QuotactlReply
-	(*QuotaReport)(nil),           // 82: strake.wire.QuotaReport
-	(*QuotaTarget)(nil),           // 83: strake.wire.QuotaTarget
-	(*LookupRequest)(nil),         // 84: strake.wire.LookupRequest
-	(*Data)(nil),                  // 85: strake.wire.Data
-	(*EntryReply)(nil),            // 86: strake.wire.EntryReply
-	(*Writer)(nil),                // 87: strake.wire.Writer
-	(*GetattrRequest)(nil),        // 88: strake.wire.GetattrRequest
-	(*OpenRequest)(nil),           // 89: strake.wire.OpenRequest
-	(*OpenAheadRequest)(nil),      // 90: strake.wire.OpenAheadRequest
-	(*AheadFile)(nil),             // 91: strake.wire.AheadFile
-	(*OpenAheadReply)(nil),        // 92: strake.wire.OpenAheadReply
-	(*CreateRequest)(nil),         // 93: strake.wire.CreateRequest
-	(*LinkRequest)(nil),           // 94: strake.wire.LinkRequest
-	(*UnlinkRequest)(nil),         // 95: strake.wire.UnlinkRequest
-	(*Remover)(nil),               // 96: strake.wire.Remover
-	(*UnlinkReply)(nil),           // 97: strake.wire.UnlinkReply
-	(*RenameRequest)(nil),         // 98: strake.wire.RenameRequest
-	(*RenameReply)(nil),           // 99: strake.wire.RenameReply
-	(*SetattrRequest)(nil),        // 100: strake.wire.SetattrRequest
-	(*ReaddirRequest)(nil),        // 101: strake.wire.ReaddirRequest
-	(*ReaddirReply)(nil),          // 102: strake.wire.ReaddirReply
-	(*Dirent)(nil),                // 103: strake.wire.Dirent
-	(*XattrRequest)(nil),          // 104: strake.wire.XattrRequest
-	(*XattrReply)(nil),            // 105: strake.wire.XattrReply
-	(*ReadDataRequest)(nil),       // 106: strake.wire.ReadDataRequest
-	(*ReadDataReply)(nil),         // 107: strake.wire.ReadDataReply
-	(*DataExtent)(nil),            // 108: strake.wire.DataExtent
-	(*SizeReport)(nil),            // 109: strake.wire.SizeReport
-	(*CloseRequest)(nil),          // 110: strake.wire.CloseRequest
-	(*ReportSizesRequest)(nil),    // 111: strake.wire.ReportSizesRequest
-	(*ReportReply)(nil),           // 112: strake.wire.ReportReply
-	(*ReopenRequest)(nil),         // 113: strake.wire.ReopenRequest
-	(*Reopen)(nil),                // 114: strake.wire.Reopen
-	(*ChangelogRequest)(nil),      // 115: strake.wire.ChangelogRequest
-	(*ChangelogReply)(nil),        // 116: strake.wire.ChangelogReply
-	(*ReopenReply)(nil),           // 117: strake.wire.ReopenReply
-	(*SyncRequest)(nil),           // 118: strake.wire.SyncRequest
-	(*SeqReply)(nil),              // 119: strake.wire.SeqReply
-	(*PathRequest)(nil),           // 120: strake.wire.PathRequest
-	(*PathReply)(nil),             // 121: strake.wire.PathReply
-	(*LayoutRequest)(nil),         // 122: strake.wire.LayoutRequest
-	(*LayoutIntentRequest)(nil),   // 123: strake.wire.LayoutIntentRequest
-	(*LayoutEditRequest)(nil),     // 124: strake.wire.LayoutEditRequest
-	(*SwapLayoutsRequest)(nil),    // 125: strake.wire.SwapLayoutsRequest
-	(*ParentsReply)(nil),          // 126: strake.wire.ParentsReply
-	(*PermitRequest)(nil),         // 127: strake.wire.PermitRequest
-	(*PermitReply)(nil),           // 128: strake.wire.PermitReply
-	(*ReissueRequest)(nil),        // 129: strake.wire.ReissueRequest
-	(*ReissueReply)(nil),          // 130: strake.wire.ReissueReply
-	(*Ticket)(nil),                // 131: strake.wire.Ticket
-	(*FailCopyRequest)(nil),       // 132: strake.wire.FailCopyRequest
-	(*FailCopyReply)(nil),         // 133: strake.wire.FailCopyReply
-	(*MirrorRequest)(nil),         // 134: strake.wire.MirrorRequest
-	(*MirrorReply)(nil),           // 135: strake.wire.MirrorReply
-	(*MirrorDifference)(nil),      // 136: strake.wire.MirrorDifference
-	(*Object)(nil),                // 137: strake.wire.Object
-	(*ReadRequest)(nil),           // 138: strake.wire.ReadRequest
-	(*ReadReply)(nil),             // 139: strake.wire.ReadReply
-	(*WriteRequest)(nil),          // 140: strake.wire.WriteRequest
-	(*ObjectReply)(nil),           // 141: strake.wire.ObjectReply
-	(*PunchRequest)(nil),          // 142: strake.wire.PunchRequest
-	(*ReserveRequest)(nil),        // 143: strake.wire.ReserveRequest
-	(*ReserveReply)(nil),          // 144: strake.wire.ReserveReply
-	(*FallocateRequest)(nil),      // 145: strake.wire.FallocateRequest
-	(*SeekRequest)(nil),           // 146: strake.wire.SeekRequest
-	(*GlimpseRequest)(nil),        // 147: strake.wire.GlimpseRequest
-	(*AdviseRequest)(nil),         // 148: strake.wire.AdviseRequest
-	(*ObjectSyncRequest)(nil),     // 149: strake.wire.ObjectSyncRequest
-	(*ObjectSetattrRequest)(nil),  // 150: strake.wire.ObjectSetattrRequest
-	(*PrecreateRequest)(nil),      // 151: strake.wire.PrecreateRequest
-	(*PrecreateReply)(nil),        // 152: strake.wire.PrecreateReply
-	(*ListedObject)(nil),          // 153: strake.wire.ListedObject
-	(*Placement)(nil),             // 154: strake.wire.Placement
-	(*DestroyRequest)(nil),        // 155: strake.wire.DestroyRequest
-	(*HealRequest)(nil),           // 156: strake.wire.HealRequest
-	(*Term)(nil),                  // 157: strake.wire.Term
-	(*HistoryRequest)(nil),        // 158: strake.wire.HistoryRequest
-	(*ObjectVersion)(nil),         // 159: strake.wire.ObjectVersion
-	(*SnapshotRequest)(nil),       // 160: strake.wire.SnapshotRequest
-	(*SnapshotReply)(nil),         // 161: strake.wire.SnapshotReply
-	(*SnapshotDiffRequest)(nil),   // 162: strake.wire.SnapshotDiffRequest
-	(*SnapshotDiffReply)(nil),     // 163: strake.wire.SnapshotDiffReply
-	(*FetchSource)(nil),           // 164: strake.wire.FetchSource
-	(*HealReply)(nil),             // 165: strake.wire.HealReply
-	(*FenceRefusal)(nil),          // 166: strake.wire.FenceRefusal
-	(*TrashRequest)(nil),          // 167: strake.wire.TrashRequest
-	(*TrashReply)(nil),            // 168: strake.wire.TrashReply
-	(*ReclaimRequest)(nil),        // 169: strake.wire.ReclaimRequest
-	(*DelegateRequest)(nil),       // 170: strake.wire.DelegateRequest
-	(*QuotaOwner)(nil),            // 171: strake.wire.QuotaOwner
-	(*DelegateReply)(nil),         // 172: strake.wire.DelegateReply
-	(*BatchRequest)(nil),          // 173: strake.wire.BatchRequest
-	(*Change)(nil),                // 174: strake.wire.Change
-	(*BatchReply)(nil),            // 175: strake.wire.BatchReply
-	(*RecallRequest)(nil),         // 176: strake.wire.RecallRequest
-	(*RecallReply)(nil),           // 177: strake.wire.RecallReply
-	(*TruncateNotice)(nil),        // 178: strake.wire.TruncateNotice
-	(*TruncateNoticeReply)(nil),   // 179: strake.wire.TruncateNoticeReply
-	(*WriterRequest)(nil),         // 180: strake.wire.WriterRequest
-	(*StepDownReply)(nil),         // 181: strake.wire.StepDownReply
-	(*ParentsReply_Link)(nil),     // 182: strake.wire.ParentsReply.Link
-	(*Placement_Parity)(nil),      // 183: strake.wire.Placement.Parity
-	(*SnapshotRequest_Cut)(nil),   // 184: strake.wire.SnapshotRequest.Cut
+	(CrossOp_Kind)(0),             // 6: strake.wire.CrossOp.Kind
+	(CrossRecord_Role)(0),         // 7: strake.wire.CrossRecord.Role
+	(*Empty)(nil),                 // 8: strake.wire.Empty
+	(*ErrorReply)(nil),            // 9: strake.wire.ErrorReply
+	(*Caller)(nil),                // 10: strake.wire.Caller
+	(*Attr)(nil),                  // 11: strake.wire.Attr
+	(*ConnectRequest)(nil),        // 12: strake.wire.ConnectRequest
+	(*Position)(nil),              // 13: strake.wire.Position
+	(*Proof)(nil),                 // 14: strake.wire.Proof
+	(*ProveRequest)(nil),          // 15: strake.wire.ProveRequest
+	(*OutdatedObject)(nil),        // 16: strake.wire.OutdatedObject
+	(*ProveReply)(nil),            // 17: strake.wire.ProveReply
+	(*ConnectReply)(nil),          // 18: strake.wire.ConnectReply
+	(*ReplayRequest)(nil),         // 19: strake.wire.ReplayRequest
+	(*ReplayDoneRequest)(nil),     // 20: strake.wire.ReplayDoneRequest
+	(*InspectRequest)(nil),        // 21: strake.wire.InspectRequest
+	(*DamagedRange)(nil),          // 22: strake.wire.DamagedRange
+	(*InspectReply)(nil),          // 23: strake.wire.InspectReply
+	(*Problem)(nil),               // 24: strake.wire.Problem
+	(*RepairRequest)(nil),         // 25: strake.wire.RepairRequest
+	(*RepairReply)(nil),           // 26: strake.wire.RepairReply
+	(*StatfsRequest)(nil),         // 27: strake.wire.StatfsRequest
+	(*OstPoll)(nil),               // 28: strake.wire.OstPoll
+	(*OstPolled)(nil),             // 29: strake.wire.OstPolled
+	(*StatfsReply)(nil),           // 30: strake.wire.StatfsReply
+	(*OstSum)(nil),                // 31: strake.wire.OstSum
+	(*OstSpace)(nil),              // 32: strake.wire.OstSpace
+	(*DamagedRequest)(nil),        // 33: strake.wire.DamagedRequest
+	(*DamagedReply)(nil),          // 34: strake.wire.DamagedReply
+	(*LVB)(nil),                   // 35: strake.wire.LVB
+	(*EnqueueRequest)(nil),        // 36: strake.wire.EnqueueRequest
+	(*EnqueueReply)(nil),          // 37: strake.wire.EnqueueReply
+	(*LockWant)(nil),              // 38: strake.wire.LockWant
+	(*LockGrant)(nil),             // 39: strake.wire.LockGrant
+	(*ConvertRequest)(nil),        // 40: strake.wire.ConvertRequest
+	(*ConvertReply)(nil),          // 41: strake.wire.ConvertReply
+	(*CancelRequest)(nil),         // 42: strake.wire.CancelRequest
+	(*CachedOpen)(nil),            // 43: strake.wire.CachedOpen
+	(*CancelReply)(nil),           // 44: strake.wire.CancelReply
+	(*ProlongRequest)(nil),        // 45: strake.wire.ProlongRequest
+	(*ProlongReply)(nil),          // 46: strake.wire.ProlongReply
+	(*FlockRequest)(nil),          // 47: strake.wire.FlockRequest
+	(*FlockReply)(nil),            // 48: strake.wire.FlockReply
+	(*BlockingAST)(nil),           // 49: strake.wire.BlockingAST
+	(*BlockingBatch)(nil),         // 50: strake.wire.BlockingBatch
+	(*BlockingBatchReply)(nil),    // 51: strake.wire.BlockingBatchReply
+	(*CompletionAST)(nil),         // 52: strake.wire.CompletionAST
+	(*GlimpseAST)(nil),            // 53: strake.wire.GlimpseAST
+	(*GlimpseReply)(nil),          // 54: strake.wire.GlimpseReply
+	(*Target)(nil),                // 55: strake.wire.Target
+	(*Integrity)(nil),             // 56: strake.wire.Integrity
+	(*Damage)(nil),                // 57: strake.wire.Damage
+	(*RegisterRequest)(nil),       // 58: strake.wire.RegisterRequest
+	(*RegisterReply)(nil),         // 59: strake.wire.RegisterReply
+	(*ConfigRequest)(nil),         // 60: strake.wire.ConfigRequest
+	(*Param)(nil),                 // 61: strake.wire.Param
+	(*Pool)(nil),                  // 62: strake.wire.Pool
+	(*Config)(nil),                // 63: strake.wire.Config
+	(*OtherKey)(nil),              // 64: strake.wire.OtherKey
+	(*ConfigPage)(nil),            // 65: strake.wire.ConfigPage
+	(*ReportRequest)(nil),         // 66: strake.wire.ReportRequest
+	(*TellRequest)(nil),           // 67: strake.wire.TellRequest
+	(*TellReply)(nil),             // 68: strake.wire.TellReply
+	(*GatherRequest)(nil),         // 69: strake.wire.GatherRequest
+	(*Told)(nil),                  // 70: strake.wire.Told
+	(*GatherReply)(nil),           // 71: strake.wire.GatherReply
+	(*AskRequest)(nil),            // 72: strake.wire.AskRequest
+	(*AskReply)(nil),              // 73: strake.wire.AskReply
+	(*QuotaAsk)(nil),              // 74: strake.wire.QuotaAsk
+	(*QuotaAskReply)(nil),         // 75: strake.wire.QuotaAskReply
+	(*QuotaSlaveRequest)(nil),     // 76: strake.wire.QuotaSlaveRequest
+	(*QuotaID)(nil),               // 77: strake.wire.QuotaID
+	(*QuotaShare)(nil),            // 78: strake.wire.QuotaShare
+	(*QuotaSlaveReply)(nil),       // 79: strake.wire.QuotaSlaveReply
+	(*QuotaRecall)(nil),           // 80: strake.wire.QuotaRecall
+	(*QuotaLimits)(nil),           // 81: strake.wire.QuotaLimits
+	(*QuotactlRequest)(nil),       // 82: strake.wire.QuotactlRequest
+	(*QuotactlReply)(nil),         // 83: strake.wire.QuotactlReply
+	(*QuotaReport)(nil),           // 84: strake.wire.QuotaReport
+	(*QuotaTarget)(nil),           // 85: strake.wire.QuotaTarget
+	(*LookupRequest)(nil),         // 86: strake.wire.LookupRequest
+	(*Data)(nil),                  // 87: strake.wire.Data
+	(*EntryReply)(nil),            // 88: strake.wire.EntryReply
+	(*Writer)(nil),                // 89: strake.wire.Writer
+	(*GetattrRequest)(nil),        // 90: strake.wire.GetattrRequest
+	(*OpenRequest)(nil),           // 91: strake.wire.OpenRequest
+	(*OpenAheadRequest)(nil),      // 92: strake.wire.OpenAheadRequest
+	(*AheadFile)(nil),             // 93: strake.wire.AheadFile
+	(*OpenAheadReply)(nil),        // 94: strake.wire.OpenAheadReply
+	(*CreateRequest)(nil),         // 95: strake.wire.CreateRequest
+	(*LinkRequest)(nil),           // 96: strake.wire.LinkRequest
+	(*UnlinkRequest)(nil),         // 97: strake.wire.UnlinkRequest
+	(*Remover)(nil),               // 98: strake.wire.Remover
+	(*UnlinkReply)(nil),           // 99: strake.wire.UnlinkReply
+	(*RenameRequest)(nil),         // 100: strake.wire.RenameRequest
+	(*RenameReply)(nil),           // 101: strake.wire.RenameReply
+	(*SetattrRequest)(nil),        // 102: strake.wire.SetattrRequest
+	(*ReaddirRequest)(nil),        // 103: strake.wire.ReaddirRequest
+	(*ReaddirReply)(nil),          // 104: strake.wire.ReaddirReply
+	(*Dirent)(nil),                // 105: strake.wire.Dirent
+	(*XattrRequest)(nil),          // 106: strake.wire.XattrRequest
+	(*XattrReply)(nil),            // 107: strake.wire.XattrReply
+	(*ReadDataRequest)(nil),       // 108: strake.wire.ReadDataRequest
+	(*ReadDataReply)(nil),         // 109: strake.wire.ReadDataReply
+	(*DataExtent)(nil),            // 110: strake.wire.DataExtent
+	(*SizeReport)(nil),            // 111: strake.wire.SizeReport
+	(*CloseRequest)(nil),          // 112: strake.wire.CloseRequest
+	(*ReportSizesRequest)(nil),    // 113: strake.wire.ReportSizesRequest
+	(*ReportReply)(nil),           // 114: strake.wire.ReportReply
+	(*ReopenRequest)(nil),         // 115: strake.wire.ReopenRequest
+	(*Reopen)(nil),                // 116: strake.wire.Reopen
+	(*ChangelogRequest)(nil),      // 117: strake.wire.ChangelogRequest
+	(*ChangelogReply)(nil),        // 118: strake.wire.ChangelogReply
+	(*ReopenReply)(nil),           // 119: strake.wire.ReopenReply
+	(*SyncRequest)(nil),           // 120: strake.wire.SyncRequest
+	(*SeqReply)(nil),              // 121: strake.wire.SeqReply
+	(*PathRequest)(nil),           // 122: strake.wire.PathRequest
+	(*PathReply)(nil),             // 123: strake.wire.PathReply
+	(*LayoutRequest)(nil),         // 124: strake.wire.LayoutRequest
+	(*LayoutIntentRequest)(nil),   // 125: strake.wire.LayoutIntentRequest
+	(*LayoutEditRequest)(nil),     // 126: strake.wire.LayoutEditRequest
+	(*SwapLayoutsRequest)(nil),    // 127: strake.wire.SwapLayoutsRequest
+	(*ParentsReply)(nil),          // 128: strake.wire.ParentsReply
+	(*PermitRequest)(nil),         // 129: strake.wire.PermitRequest
+	(*PermitReply)(nil),           // 130: strake.wire.PermitReply
+	(*ReissueRequest)(nil),        // 131: strake.wire.ReissueRequest
+	(*ReissueReply)(nil),          // 132: strake.wire.ReissueReply
+	(*Ticket)(nil),                // 133: strake.wire.Ticket
+	(*FailCopyRequest)(nil),       // 134: strake.wire.FailCopyRequest
+	(*FailCopyReply)(nil),         // 135: strake.wire.FailCopyReply
+	(*MirrorRequest)(nil),         // 136: strake.wire.MirrorRequest
+	(*MirrorReply)(nil),           // 137: strake.wire.MirrorReply
+	(*MirrorDifference)(nil),      // 138: strake.wire.MirrorDifference
+	(*Object)(nil),                // 139: strake.wire.Object
+	(*ReadRequest)(nil),           // 140: strake.wire.ReadRequest
+	(*ReadReply)(nil),             // 141: strake.wire.ReadReply
+	(*WriteRequest)(nil),          // 142: strake.wire.WriteRequest
+	(*ObjectReply)(nil),           // 143: strake.wire.ObjectReply
+	(*PunchRequest)(nil),          // 144: strake.wire.PunchRequest
+	(*ReserveRequest)(nil),        // 145: strake.wire.ReserveRequest
+	(*ReserveReply)(nil),          // 146: strake.wire.ReserveReply
+	(*FallocateRequest)(nil),      // 147: strake.wire.FallocateRequest
+	(*SeekRequest)(nil),           // 148: strake.wire.SeekRequest
+	(*GlimpseRequest)(nil),        // 149: strake.wire.GlimpseRequest
+	(*AdviseRequest)(nil),         // 150: strake.wire.AdviseRequest
+	(*ObjectSyncRequest)(nil),     // 151: strake.wire.ObjectSyncRequest
+	(*ObjectSetattrRequest)(nil),  // 152: strake.wire.ObjectSetattrRequest
+	(*PrecreateRequest)(nil),      // 153: strake.wire.PrecreateRequest
+	(*PrecreateReply)(nil),        // 154: strake.wire.PrecreateReply
+	(*ListedObject)(nil),          // 155: strake.wire.ListedObject
+	(*Placement)(nil),             // 156: strake.wire.Placement
+	(*DestroyRequest)(nil),        // 157: strake.wire.DestroyRequest
+	(*HealRequest)(nil),           // 158: strake.wire.HealRequest
+	(*Term)(nil),                  // 159: strake.wire.Term
+	(*HistoryRequest)(nil),        // 160: strake.wire.HistoryRequest
+	(*ObjectVersion)(nil),         // 161: strake.wire.ObjectVersion
+	(*SnapshotRequest)(nil),       // 162: strake.wire.SnapshotRequest
+	(*SnapshotReply)(nil),         // 163: strake.wire.SnapshotReply
+	(*SnapshotDiffRequest)(nil),   // 164: strake.wire.SnapshotDiffRequest
+	(*SnapshotDiffReply)(nil),     // 165: strake.wire.SnapshotDiffReply
+	(*FetchSource)(nil),           // 166: strake.wire.FetchSource
+	(*HealReply)(nil),             // 167: strake.wire.HealReply
+	(*FenceRefusal)(nil),          // 168: strake.wire.FenceRefusal
+	(*TrashRequest)(nil),          // 169: strake.wire.TrashRequest
+	(*TrashReply)(nil),            // 170: strake.wire.TrashReply
+	(*ReclaimRequest)(nil),        // 171: strake.wire.ReclaimRequest
+	(*DelegateRequest)(nil),       // 172: strake.wire.DelegateRequest
+	(*QuotaOwner)(nil),            // 173: strake.wire.QuotaOwner
+	(*DelegateReply)(nil),         // 174: strake.wire.DelegateReply
+	(*BatchRequest)(nil),          // 175: strake.wire.BatchRequest
+	(*Change)(nil),                // 176: strake.wire.Change
+	(*BatchReply)(nil),            // 177: strake.wire.BatchReply
+	(*RecallRequest)(nil),         // 178: strake.wire.RecallRequest
+	(*RecallReply)(nil),           // 179: strake.wire.RecallReply
+	(*TruncateNotice)(nil),        // 180: strake.wire.TruncateNotice
+	(*TruncateNoticeReply)(nil),   // 181: strake.wire.TruncateNoticeReply
+	(*WriterRequest)(nil),         // 182: strake.wire.WriterRequest
+	(*StepDownReply)(nil),         // 183: strake.wire.StepDownReply
+	(*CrossOp)(nil),               // 184: strake.wire.CrossOp
+	(*CrossRecord)(nil),           // 185: strake.wire.CrossRecord
+	(*CrossPart)(nil),             // 186: strake.wire.CrossPart
+	(*CrossChange)(nil),           // 187: strake.wire.CrossChange
+	(*ParentsReply_Link)(nil),     // 188: strake.wire.ParentsReply.Link
+	(*Placement_Parity)(nil),      // 189: strake.wire.Placement.Parity
+	(*SnapshotRequest_Cut)(nil),   // 190: strake.wire.SnapshotRequest.Cut
+	(*CrossPart_Owner)(nil),       // 191: strake.wire.CrossPart.Owner
 }
 var file_wire_proto_depIdxs = []int32{
-	12,  // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
-	11,  // 1: strake.wire.Proof.mdt:type_name -> strake.wire.Position
-	11,  // 2: strake.wire.Proof.ost:type_name -> strake.wire.Position
-	11,  // 3: strake.wire.Proof.reached:type_name -> strake.wire.Position
-	11,  // 4: strake.wire.Proof.missed:type_name -> strake.wire.Position
-	11,  // 5: strake.wire.ProveRequest.mdt:type_name -> strake.wire.Position
-	11,  // 6: strake.wire.ProveRequest.ost:type_name -> strake.wire.Position
-	14,  // 7: strake.wire.ProveRequest.outdated:type_name -> strake.wire.OutdatedObject
-	137, // 8: strake.wire.OutdatedObject.object:type_name -> strake.wire.Object
-	11,  // 9: strake.wire.ProveReply.ost:type_name -> strake.wire.Position
+	14,  // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
+	13,  // 1: strake.wire.Proof.mdt:type_name -> strake.wire.Position
+	13,  // 2: strake.wire.Proof.ost:type_name -> strake.wire.Position
+	13,  // 3: strake.wire.Proof.reached:type_name -> strake.wire.Position
+	13,  // 4: strake.wire.Proof.missed:type_name -> strake.wire.Position
+	13,  // 5: strake.wire.ProveRequest.mdt:type_name -> strake.wire.Position
+	13,  // 6: strake.wire.ProveRequest.ost:type_name -> strake.wire.Position
+	16,  // 7: strake.wire.ProveRequest.outdated:type_name -> strake.wire.OutdatedObject
+	139, // 8: strake.wire.OutdatedObject.object:type_name -> strake.wire.Object
+	13,  // 9: strake.wire.ProveReply.ost:type_name -> strake.wire.Position
 	0,   // 10: strake.wire.ConnectReply.verdict:type_name -> strake.wire.ConnectReply.Verdict
-	11,  // 11: strake.wire.ConnectReply.challenge:type_name -> strake.wire.Position
-	20,  // 12: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
-	137, // 13: strake.wire.Problem.object:type_name -> strake.wire.Object
-	22,  // 14: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
-	26,  // 15: strake.wire.StatfsRequest.polls:type_name -> strake.wire.OstPoll
-	13,  // 16: strake.wire.OstPoll.prove:type_name -> strake.wire.ProveRequest
-	28,  // 17: strake.wire.OstPolled.space:type_name -> strake.wire.StatfsReply
-	15,  // 18: strake.wire.OstPolled.prove:type_name -> strake.wire.ProveReply
-	29,  // 19: strake.wire.StatfsReply.ost_sum:type_name -> strake.wire.OstSum
-	30,  // 20: strake.wire.StatfsReply.osts:type_name -> strake.wire.OstSpace
-	27,  // 21: strake.wire.StatfsReply.polled:type_name -> strake.wire.OstPolled
-	28,  // 22: strake.wire.OstSum.space:type_name -> strake.wire.StatfsReply
-	28,  // 23: strake.wire.OstSpace.space:type_name -> strake.wire.StatfsReply
-	38,  // 24: strake.wire.CancelRequest.converts:type_name -> strake.wire.ConvertRequest
-	41,  // 25: strake.wire.CancelRequest.closes:type_name -> strake.wire.CachedOpen
-	47,  // 26: strake.wire.BlockingBatch.asts:type_name -> strake.wire.BlockingAST
-	33,  // 27: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
-	28,  // 28: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
-	54,  // 29: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
-	55,  // 30: strake.wire.Integrity.found:type_name -> strake.wire.Damage
-	11,  // 31: strake.wire.RegisterRequest.history:type_name -> strake.wire.Position
-	53,  // 32: strake.wire.Config.targets:type_name -> strake.wire.Target
-	59,  // 33: strake.wire.Config.params:type_name -> strake.wire.Param
-	60,  // 34: strake.wire.Config.pools:type_name -> strake.wire.Pool
-	62,  // 35: strake.wire.Config.other_keys:type_name -> strake.wire.OtherKey
-	63,  // 36: strake.wire.Config.page:type_name -> strake.wire.ConfigPage
-	53,  // 37: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
-	68,  // 38: strake.wire.GatherReply.told:type_name -> strake.wire.Told
-	76,  // 39: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
-	75,  // 40: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
-	75,  // 41: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
-	75,  // 42: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
-	76,  // 43: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
-	75,  // 44: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
-	8,   // 45: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
-	79,  // 46: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
-	82,  // 47: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
-	79,  // 48: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
-	83,  // 49: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
-	8,   // 50: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
-	36,  // 51: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
-	9,   // 52: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
-	9,   // 53: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
-	85,  // 54: strake.wire.EntryReply.data:type_name -> strake.wire.Data
-	37,  // 55: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
-	87,  // 56: strake.wire.EntryReply.writers:type_name -> strake.wire.Writer
-	8,   // 57: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
-	36,  // 58: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
-	8,   // 59: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
-	36,  // 60: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
-	8,   // 61: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
-	91,  // 62: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
-	8,   // 63: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
-	36,  // 64: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
-	8,   // 65: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
-	8,   // 66: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
-	96,  // 67: strake.wire.UnlinkRequest.remover:type_name -> strake.wire.Remover
-	9,   // 68: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
-	9,   // 69: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
-	8,   // 70: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
-	96,  // 71: strake.wire.RenameRequest.remover:type_name -> strake.wire.Remover
-	9,   // 72: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
-	9,   // 73: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
-	9,   // 74: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
-	9,   // 75: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
-	8,   // 76: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
-	9,   // 77: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
-	36,  // 78: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
-	8,   // 79: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
-	36,  // 80: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
-	36,  // 81: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
-	37,  // 82: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
-	37,  // 83: strake.wire.ReaddirReply.lease:type_name -> strake.wire.LockGrant
-	9,   // 84: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
-	37,  // 85: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
-	8,   // 86: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
-	36,  // 87: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
-	9,   // 88: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
-	37,  // 89: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
-	8,   // 90: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
-	85,  // 91: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
-	108, // 92: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
-	109, // 93: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
-	109, // 94: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
-	85,  // 95: strake.wire.ReportReply.data:type_name -> strake.wire.Data
-	9,   // 96: strake.wire.ReportReply.attrs:type_name -> strake.wire.Attr
-	114, // 97: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
-	8,   // 98: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
-	8,   // 99: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
-	8,   // 100: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
-	36,  // 101: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
-	8,   // 102: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
-	36,  // 103: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
-	8,   // 104: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
-	36,  // 105: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
-	8,   // 106: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
-	36,  // 107: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	182, // 108: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	131, // 109: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
-	8,   // 110: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
+	13,  // 11: strake.wire.ConnectReply.challenge:type_name -> strake.wire.Position
+	22,  // 12: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
+	139, // 13: strake.wire.Problem.object:type_name -> strake.wire.Object
+	24,  // 14: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
+	28,  // 15: strake.wire.StatfsRequest.polls:type_name -> strake.wire.OstPoll
+	15,  // 16: strake.wire.OstPoll.prove:type_name -> strake.wire.ProveRequest
+	30,  // 17: strake.wire.OstPolled.space:type_name -> strake.wire.StatfsReply
+	17,  // 18: strake.wire.OstPolled.prove:type_name -> strake.wire.ProveReply
+	31,  // 19: strake.wire.StatfsReply.ost_sum:type_name -> strake.wire.OstSum
+	32,  // 20: strake.wire.StatfsReply.osts:type_name -> strake.wire.OstSpace
+	29,  // 21: strake.wire.StatfsReply.polled:type_name -> strake.wire.OstPolled
+	30,  // 22: strake.wire.OstSum.space:type_name -> strake.wire.StatfsReply
+	30,  // 23: strake.wire.OstSpace.space:type_name -> strake.wire.StatfsReply
+	40,  // 24: strake.wire.CancelRequest.converts:type_name -> strake.wire.ConvertRequest
+	43,  // 25: strake.wire.CancelRequest.closes:type_name -> strake.wire.CachedOpen
+	49,  // 26: strake.wire.BlockingBatch.asts:type_name -> strake.wire.BlockingAST
+	35,  // 27: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
+	30,  // 28: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
+	56,  // 29: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
+	57,  // 30: strake.wire.Integrity.found:type_name -> strake.wire.Damage
+	13,  // 31: strake.wire.RegisterRequest.history:type_name -> strake.wire.Position
+	55,  // 32: strake.wire.Config.targets:type_name -> strake.wire.Target
+	61,  // 33: strake.wire.Config.params:type_name -> strake.wire.Param
+	62,  // 34: strake.wire.Config.pools:type_name -> strake.wire.Pool
+	64,  // 35: strake.wire.Config.other_keys:type_name -> strake.wire.OtherKey
+	65,  // 36: strake.wire.Config.page:type_name -> strake.wire.ConfigPage
+	55,  // 37: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
+	70,  // 38: strake.wire.GatherReply.told:type_name -> strake.wire.Told
+	78,  // 39: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
+	77,  // 40: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
+	77,  // 41: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
+	77,  // 42: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
+	78,  // 43: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
+	77,  // 44: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
+	10,  // 45: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
+	81,  // 46: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
+	84,  // 47: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
+	81,  // 48: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
+	85,  // 49: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
+	10,  // 50: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
+	38,  // 51: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
+	11,  // 52: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
+	11,  // 53: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
+	87,  // 54: strake.wire.EntryReply.data:type_name -> strake.wire.Data
+	39,  // 55: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
+	89,  // 56: strake.wire.EntryReply.writers:type_name -> strake.wire.Writer
+	10,  // 57: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
+	38,  // 58: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
+	10,  // 59: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
+	38,  // 60: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
+	10,  // 61: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
+	93,  // 62: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
+	10,  // 63: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
+	38,  // 64: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
+	10,  // 65: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
+	10,  // 66: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
+	98,  // 67: strake.wire.UnlinkRequest.remover:type_name -> strake.wire.Remover
+	11,  // 68: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
+	11,  // 69: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
+	10,  // 70: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
+	98,  // 71: strake.wire.RenameRequest.remover:type_name -> strake.wire.Remover
+	11,  // 72: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
+	11,  // 73: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
+	11,  // 74: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
+	11,  // 75: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
+	10,  // 76: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
+	11,  // 77: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
+	38,  // 78: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
+	10,  // 79: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
+	38,  // 80: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
+	38,  // 81: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
+	39,  // 82: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
+	39,  // 83: strake.wire.ReaddirReply.lease:type_name -> strake.wire.LockGrant
+	11,  // 84: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
+	39,  // 85: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
+	10,  // 86: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
+	38,  // 87: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
+	11,  // 88: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
+	39,  // 89: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
+	10,  // 90: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
+	87,  // 91: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
+	110, // 92: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
+	111, // 93: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
+	111, // 94: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
+	87,  // 95: strake.wire.ReportReply.data:type_name -> strake.wire.Data
+	11,  // 96: strake.wire.ReportReply.attrs:type_name -> strake.wire.Attr
+	116, // 97: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
+	10,  // 98: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
+	10,  // 99: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
+	10,  // 100: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
+	38,  // 101: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
+	10,  // 102: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
+	38,  // 103: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
+	10,  // 104: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
+	38,  // 105: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
+	10,  // 106: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
+	38,  // 107: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
+	188, // 108: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	133, // 109: strake.wire.ReissueReply.tickets:type_name -> strake.wire.Ticket
+	10,  // 110: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
 	1,   // 111: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
-	136, // 112: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
-	137, // 113: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	137, // 114: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	137, // 115: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	137, // 116: strake.wire.ReserveRequest.object:type_name -> strake.wire.Object
-	137, // 117: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	137, // 118: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	137, // 119: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	137, // 120: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	137, // 121: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	137, // 122: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	153, // 123: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
-	137, // 124: strake.wire.ListedObject.object:type_name -> strake.wire.Object
-	154, // 125: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
-	183, // 126: strake.wire.Placement.parity:type_name -> strake.wire.Placement.Parity
+	138, // 112: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
+	139, // 113: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	139, // 114: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	139, // 115: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	139, // 116: strake.wire.ReserveRequest.object:type_name -> strake.wire.Object
+	139, // 117: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	139, // 118: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	139, // 119: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	139, // 120: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	139, // 121: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	139, // 122: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	155, // 123: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
+	139, // 124: strake.wire.ListedObject.object:type_name -> strake.wire.Object
+	156, // 125: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
+	189, // 126: strake.wire.Placement.parity:type_name -> strake.wire.Placement.Parity
 	2,   // 127: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
-	137, // 128: strake.wire.HealRequest.object:type_name -> strake.wire.Object
-	154, // 129: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
-	164, // 130: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
-	158, // 131: strake.wire.HealRequest.history:type_name -> strake.wire.HistoryRequest
-	157, // 132: strake.wire.HealRequest.terms:type_name -> strake.wire.Term
-	137, // 133: strake.wire.HealRequest.dismissed:type_name -> strake.wire.Object
-	164, // 134: strake.wire.Term.source:type_name -> strake.wire.FetchSource
+	139, // 128: strake.wire.HealRequest.object:type_name -> strake.wire.Object
+	156, // 129: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
+	166, // 130: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
+	160, // 131: strake.wire.HealRequest.history:type_name -> strake.wire.HistoryRequest
+	159, // 132: strake.wire.HealRequest.terms:type_name -> strake.wire.Term
+	139, // 133: strake.wire.HealRequest.dismissed:type_name -> strake.wire.Object
+	166, // 134: strake.wire.Term.source:type_name -> strake.wire.FetchSource
 	3,   // 135: strake.wire.HistoryRequest.verb:type_name -> strake.wire.HistoryRequest.Verb
-	159, // 136: strake.wire.HistoryRequest.versions:type_name -> strake.wire.ObjectVersion
+	161, // 136: strake.wire.HistoryRequest.versions:type_name -> strake.wire.ObjectVersion
 	4,   // 137: strake.wire.SnapshotRequest.verb:type_name -> strake.wire.SnapshotRequest.Verb
-	184, // 138: strake.wire.SnapshotRequest.cuts:type_name -> strake.wire.SnapshotRequest.Cut
-	8,   // 139: strake.wire.SnapshotDiffRequest.caller:type_name -> strake.wire.Caller
-	137, // 140: strake.wire.FetchSource.object:type_name -> strake.wire.Object
-	166, // 141: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	137, // 142: strake.wire.HealReply.offer:type_name -> strake.wire.Object
-	159, // 143: strake.wire.HealReply.versions:type_name -> strake.wire.ObjectVersion
-	137, // 144: strake.wire.HealReply.damaged_history:type_name -> strake.wire.Object
-	8,   // 145: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	171, // 146: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	8,   // 147: strake.wire.DelegateRequest.caller:type_name -> strake.wire.Caller
-	9,   // 148: strake.wire.DelegateReply.dir:type_name -> strake.wire.Attr
-	8,   // 149: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	174, // 150: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	9,   // 151: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	5,   // 152: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
-	137, // 153: strake.wire.SnapshotRequest.Cut.owners:type_name -> strake.wire.Object
-	154, // [154:154] is the sub-list for method output_type
-	154, // [154:154] is the sub-list for method input_type
-	154, // [154:154] is the sub-list for extension type_name
-	154, // [154:154] is the sub-list for extension extendee
-	0,   // [0:154] is the sub-list for field type_name
+	190, // 138: strake.wire.SnapshotRequest.cuts:type_name -> strake.wire.SnapshotRequest.Cut
+	10,  // 139: strake.wire.SnapshotDiffRequest.caller:type_name -> strake.wire.Caller
+	139, // 140: strake.wire.FetchSource.object:type_name -> strake.wire.Object
+	168, // 141: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	139, // 142: strake.wire.HealReply.offer:type_name -> strake.wire.Object
+	161, // 143: strake.wire.HealReply.versions:type_name -> strake.wire.ObjectVersion
+	139, // 144: strake.wire.HealReply.damaged_history:type_name -> strake.wire.Object
+	10,  // 145: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	173, // 146: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	10,  // 147: strake.wire.DelegateRequest.caller:type_name -> strake.wire.Caller
+	11,  // 148: strake.wire.DelegateReply.dir:type_name -> strake.wire.Attr
+	10,  // 149: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	176, // 150: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	11,  // 151: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	6,   // 152: strake.wire.CrossOp.kind:type_name -> strake.wire.CrossOp.Kind
+	98,  // 153: strake.wire.CrossOp.trash:type_name -> strake.wire.Remover
+	7,   // 154: strake.wire.CrossRecord.role:type_name -> strake.wire.CrossRecord.Role
+	185, // 155: strake.wire.CrossPart.records:type_name -> strake.wire.CrossRecord
+	191, // 156: strake.wire.CrossPart.charged:type_name -> strake.wire.CrossPart.Owner
+	184, // 157: strake.wire.CrossChange.op:type_name -> strake.wire.CrossOp
+	185, // 158: strake.wire.CrossChange.records:type_name -> strake.wire.CrossRecord
+	5,   // 159: strake.wire.SnapshotRequest.Cut.part:type_name -> strake.wire.SnapshotRequest.Cut.Part
+	139, // 160: strake.wire.SnapshotRequest.Cut.owners:type_name -> strake.wire.Object
+	161, // [161:161] is the sub-list for method output_type
+	161, // [161:161] is the sub-list for method input_type
+	161, // [161:161] is the sub-list for extension type_name
+	161, // [161:161] is the sub-list for extension extendee
+	0,   // [0:161] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -18294,8 +18952,8 @@ func file_wire_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
-			NumEnums:      6,
-			NumMessages:   179,
+			NumEnums:      8,
+			NumMessages:   184,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

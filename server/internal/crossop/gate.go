@@ -1,0 +1,72 @@
+package crossop
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
+)
+
+// Gate keeps a request from reading what a prepared operation may change: lookups take no locks, and another MDT may have applied the
+// operation already. It implements mdd.Gate. Operations that are prepared later do not count, so they cannot starve the request.
+type Gate struct {
+	holds *holds
+	// last is the number of the latest hold when the request began.
+	last uint64
+}
+
+// PreparedError asks a request to give its locks back, and to start over when Done is closed.
+type PreparedError struct{ Done <-chan struct{} }
+
+func (*PreparedError) Error() string { return "crossop: an operation of several MDTs is under way" }
+
+// Admit implements mdd.Gate. It covers a directory's entries too, because a request reads the directory first.
+func (g Gate) Admit(_ *mdd.Txn, f fid.FID) error {
+	g.holds.mu.RLock()
+	defer g.holds.mu.RUnlock()
+	for _, h := range g.holds.list {
+		if h.number <= g.last && slices.Contains(h.inodes, f) {
+			return &PreparedError{Done: h.done}
+		}
+	}
+	return nil
+}
+
+// hold is a prepared operation.
+type hold struct {
+	number uint64
+	inodes []fid.FID // those that it may change
+	done   chan struct{}
+}
+
+// holds has the prepared operations of one MDT, whose count package cross bounds. The zero value is empty.
+type holds struct {
+	last atomic.Uint64 // changed under mu
+
+	mu   sync.RWMutex
+	list []*hold // guarded by mu
+}
+
+func (s *holds) add(records []*wirepb.CrossRecord) *hold {
+	h := &hold{done: make(chan struct{})}
+	for _, r := range records {
+		if r.Role != wirepb.CrossRecord_ANCESTOR {
+			h.inodes = append(h.inodes, fid.FromIno(r.Ino))
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h.number = s.last.Add(1)
+	s.list = append(s.list, h)
+	return h
+}
+
+func (s *holds) remove(h *hold) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.list = slices.DeleteFunc(s.list, func(other *hold) bool { return other == h })
+	close(h.done)
+}

@@ -1,0 +1,140 @@
+package crossop
+
+import (
+	"context"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/cross"
+	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/mdop"
+	"github.com/strakefs/strake/server/quota"
+)
+
+// Member is one MDT's side of cross operations. It implements cross.Namespace, and is safe for concurrent use.
+type Member struct {
+	Core *mdop.Core
+	// Client finds a client by its uuid. An operation does not recall the locks of its own client, which must drop them itself.
+	Client func(uuid []byte) (client mdop.Client, known bool)
+	// Skipped hears of a decision that was not applied because a record is damaged. Names and link counts then disagree until a repair.
+	Skipped func(op *wirepb.CrossOp, cause error)
+
+	holds holds
+}
+
+// Read returns the copy of a record without locking it.
+func (m *Member) Read(key mdd.Key) ([]byte, error) { return m.Core.NS.NewTxn().Copy(key) }
+
+// Gate returns the gate for a request that begins now, and for its repetitions. It refuses with a *PreparedError.
+func (m *Member) Gate() Gate { return Gate{holds: &m.holds, last: m.holds.last.Load()} }
+
+// Prepare implements cross.Namespace.
+func (m *Member) Prepare(ctx context.Context, encoded []byte) (records []byte, unlock func(), err error) {
+	var part wirepb.CrossPart
+	if err := part.UnmarshalVT(encoded); err != nil {
+		return nil, nil, err
+	}
+	o := m.Core.Own()
+	if client, known := m.Client(part.Client); known {
+		o.ActFor(client)
+	}
+	if records, err = prepare(ctx, o, &part); err != nil {
+		o.End()
+		return nil, nil, err
+	}
+	h := m.holds.add(part.Records)
+	return records, func() {
+		m.holds.remove(h)
+		o.End()
+	}, nil
+}
+
+// prepare returns the encoded part with its records' values. Locks and quota stay with o.
+func prepare(ctx context.Context, o *mdop.Op, part *wirepb.CrossPart) (reply []byte, err error) {
+	if err := admit(ctx, o, part); err != nil {
+		return nil, err
+	}
+	if err := lock(ctx, o, part); err != nil {
+		return nil, err
+	}
+	for _, r := range part.Records {
+		if r.Value, err = o.Txn.Copy(keyOf(r)); err != nil {
+			return nil, err
+		}
+	}
+	if owner := part.Charged; owner != nil {
+		o.Begin()
+		if err := o.Txn.ReserveInode(quota.Owner{UID: owner.Uid, GID: owner.Gid, Project: owner.Project}); err != nil {
+			return nil, err
+		}
+	}
+	return part.MarshalVT()
+}
+
+func admit(ctx context.Context, o *mdop.Op, part *wirepb.CrossPart) error {
+	if !part.Frees {
+		return o.Admit(ctx, mdop.Normal)
+	}
+	if err := o.Admit(ctx, mdop.Freeing); err != nil {
+		return err
+	}
+	for _, r := range part.Records {
+		if r.Role == wirepb.CrossRecord_VICTIM {
+			return o.CheckRemoval(fid.FromIno(r.Ino))
+		}
+	}
+	return nil
+}
+
+func lock(ctx context.Context, o *mdop.Op, part *wirepb.CrossPart) error {
+	if part.RenameLock {
+		o.Locks.Rename(ldlm.EX)
+	}
+	for _, r := range part.Records {
+		switch f := fid.FromIno(r.Ino); r.Role {
+		case wirepb.CrossRecord_PARENT:
+			o.Locks.Dir(f, ldlm.CW)
+		case wirepb.CrossRecord_NAME:
+			o.Locks.Name(f, o.Txn.NS.Key.Hash(r.Name))
+		case wirepb.CrossRecord_CHILD:
+			o.Locks.Child(f, ldlm.EX, ldlm.Lookup|ldlm.Update|ldlm.Open, false)
+		case wirepb.CrossRecord_VICTIM:
+			o.Locks.Child(f, ldlm.EX, ldlm.Full&^ldlm.DOM, false)
+		case wirepb.CrossRecord_ANCESTOR: // The rename lock does not keep a directory from moving by way of the trash.
+			o.Locks.Child(f, ldlm.CR, ldlm.Update, true)
+		default:
+			return status.Errorf(status.Protocol, "mdt: a record with the role %v", r.Role)
+		}
+	}
+	return o.LockAll(ctx)
+}
+
+// Apply implements cross.Namespace.
+func (m *Member) Apply(ctx context.Context, encoded []byte, rider cross.Rider) error {
+	var change wirepb.CrossChange
+	if err := change.UnmarshalVT(encoded); err != nil {
+		return err
+	}
+	o := m.Core.Own()
+	defer o.End()
+	if err := o.Admit(ctx, mdop.Unthrottled); err != nil { // A decision cannot be refused. Its commit waits for room instead.
+		return err
+	}
+	o.By.Cred = &attr.Cred{UID: change.Uid, GID: change.Gid, Umask: change.Umask}
+	o.By.Job = change.Op.GetJob()
+	o.By.NID = change.Op.GetNid()
+	o.BeginDecided(copiesOf(change.Records))
+	err := run(ctx, o, change.Op)
+	if mdd.IsDamaged(err) { // Waiting for a repair would block all later decisions, and the MDT's next start.
+		m.Skipped(change.Op, err)
+		o.Begin()
+	} else if err != nil {
+		return err
+	}
+	rider(o.Txn.Tx)
+	_, err = o.Publish()
+	return err
+}
