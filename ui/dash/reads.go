@@ -24,6 +24,7 @@ func fresh(c echo.Context, v any) error {
 // hear asks the MGS for what is new of the others.
 func (s *Server) hear(c echo.Context) {
 	s.feed.cluster.gather(c.Request().Context(), s.opts.Interval/2, true)
+	s.feed.askLeaderAboutOutage(c.Request().Context())
 }
 
 // view answers with all, or when one process is named with its own.
@@ -142,6 +143,7 @@ func (s *Server) register() {
 		s.feed.poller.refresh(ctx)
 		s.feed.cluster.gather(ctx, s.opts.Interval/2, true)
 		s.feed.quotas.refresh(ctx)
+		s.feed.askLeaderAboutOutage(ctx)
 		b, err := json.Marshal(jsontext.Exact(s.feed.health(time.Now())))
 		return string(b), err
 	})

@@ -23,15 +23,20 @@ func (f *feed) ownCopies(self *Self, now time.Time) *health.Copies {
 func (f *feed) addRedundancy(o *overview, now time.Time) {
 	self := f.self()
 	copies, group := f.ownCopies(&self, now), self.Group
+	reportedAt := now
 	if copies == nil {
 		for _, n := range f.others(now) {
 			if n.Home && !n.origin(now).Stale {
 				copies = n.Copies
+				reportedAt = n.said
 				group = cmp.Or(group, n.Group)
 			}
 		}
 	}
 	if v := f.cluster.currentLeaderHealth(now); copies == nil && v != nil && v.Redundancy != nil {
+		copies = &v.Redundancy.Copies
+	}
+	if v := f.cluster.leaderHealth.Load(); v != nil && v.fetchedAt.After(reportedAt) && v.knowsMoreOutages(copies) {
 		copies = &v.Redundancy.Copies
 	}
 	o.cluster.SetCopies(copies, group)

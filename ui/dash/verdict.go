@@ -83,6 +83,27 @@ func (c *cluster) fetchLeaderHealth(ctx context.Context) {
 	c.leaderHealth.Store(v)
 }
 
+// knowsMoreOutages reports whether the leader has lost OSTs since its report on copies. Otherwise that report is better: it names files.
+func (v *leaderHealth) knowsMoreOutages(reported *health.Copies) bool {
+	outages := func(c *health.Copies) int { return len(c.Status.Away) + len(c.Unneeded) }
+	return v.Redundancy != nil && reported != nil && outages(&v.Redundancy.Copies) > outages(reported)
+}
+
+// askLeaderAboutOutage follows a gather. The leader's last report may be from before a target went down, and that target would then
+// seem to have files without other copies.
+func (f *feed) askLeaderAboutOutage(ctx context.Context) {
+	now := time.Now()
+	if f.cluster.link == nil || f.self().Home || !f.poller.critical(now) {
+		return
+	}
+	if v := f.cluster.leaderHealth.Load(); v != nil && now.Sub(v.fetchedAt) < f.interval/2 {
+		return
+	}
+	if _, problem := f.cluster.heard("", nil, now); problem == nil {
+		f.cluster.fetchLeaderHealth(ctx)
+	}
+}
+
 // currentLeaderHealth is nil unless fetchLeaderHealth has succeeded lately.
 func (c *cluster) currentLeaderHealth(now time.Time) *health.Report {
 	if v := c.leaderHealth.Load(); v != nil && now.Sub(v.fetchedAt) < historyEvery+viewTimeout {
