@@ -16,8 +16,8 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 )
 
-// roomLoad is the applications of the torture: workers with a model, fsx from both mounts in turn, files in a row, coded files, and a reader of
-// files that are never written.
+// roomLoad is the applications of the torture: workers with a model, fsx from both mounts in turn, files in a row, coded files, volumes, and a
+// reader of files that are never written.
 type roomLoad struct {
 	*torture
 	seed uint64
@@ -25,6 +25,7 @@ type roomLoad struct {
 	lasting []string
 	cold    []byte
 	coded   *codedFiles
+	volumes *roomVolumes
 
 	pauseMu sync.Mutex
 	pause   time.Duration // the longest step of fsx or read of the cold file; guarded by pauseMu
@@ -43,6 +44,7 @@ func newRoomLoad(t *testing.T, c *cluster, at []string, code layout.Code, seed u
 	c.setstripe(t, filepath.Join(at[0], "cold"), 6, "64K")
 	must(t, os.WriteFile(filepath.Join(at[0], "cold"), l.cold, 0o644))
 	l.prepareCoded(code)
+	l.volumes = newRoomVolumes(t, l)
 	return l
 }
 
@@ -64,6 +66,7 @@ func (l *roomLoad) startAll() (stop func()) {
 	clients := slices.DeleteFunc(slices.Clone(l.nodes), func(n *node) bool { return !slices.Contains(l.at, n.mnt) })
 	l.wait.Go(func() { l.watchCalls(clients, &over) })
 	l.wait.Go(func() { l.runCoded(&over) })
+	l.wait.Go(func() { l.volumes.run(&over) })
 	l.wait.Go(func() {
 		for round := 0; !over.Load(); round++ {
 			if err := l.copyFiles(round); err != nil {

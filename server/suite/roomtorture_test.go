@@ -191,6 +191,7 @@ func (r *machineRoom) verifyStored() {
 	t := r.t
 	r.load.verifyEverywhere("at the end")
 	r.load.verifyCoded()
+	r.load.volumes.finish()
 	for _, w := range r.load.workers {
 		must(t, w.release())
 	}
