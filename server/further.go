@@ -5,8 +5,11 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
 	"sync"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/base/cadence"
@@ -104,6 +107,9 @@ func (c *companions) all() []*mds {
 
 // startCompanions comes after the start of the OSTs, which have to tell the MGS that they know several MDTs.
 func (n *Node) startCompanions(ctx context.Context) error {
+	if err := n.checkCompanionCount(); err != nil {
+		return err
+	}
 	for _, t := range n.o.Config.Targets[1:] {
 		if t.Kind != config.MDT {
 			continue
@@ -159,4 +165,21 @@ func (m *mds) watchCompanion() {
 		}
 	}
 	m.n.fail(fmt.Errorf("%s in %s: %w", m.name, m.dir, m.dev.Err()))
+}
+
+// checkCompanionCount refuses a start that leaves out a companion of an earlier start: all calls on its files would wait.
+func (n *Node) checkCompanionCount() error {
+	c, first := &n.o.Config, n.mds.Load()
+	if c.Base == "" || first == nil || first.mgs == nil {
+		return nil
+	}
+	listed := first.mgs.Config()
+	ownAddresses := networkAddresses(mdtIn(listed, 0))
+	for index := uint32(fid.MaxMDTs - 1); index >= uint32(c.MDTs()); index-- {
+		t, dir := mdtIn(listed, index), filepath.Join(c.Base, fmt.Sprint("mdt", index))
+		if t != nil && slices.Equal(networkAddresses(t), ownAddresses) && isFormatted(dir) {
+			return fmt.Errorf("%s holds %s, which this start leaves out: say --mdts %d", dir, t.Name, index+1)
+		}
+	}
+	return nil
 }

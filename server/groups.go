@@ -123,7 +123,7 @@ func (n *Node) startFurtherAlone(ctx context.Context) error {
 	t := n.o.Config.Targets[0]
 	if listed := n.listedMDT(); listed != nil && !isFormatted(t.Dir) {
 		return fmt.Errorf("index %d is taken: %s is another data directory, registered by %s. Add --replica to keep a copy of it in %s, "+
-			"or give another --mdt-index", t.Index, listed.Name, listed.Server, t.Dir)
+			"or give another --mdt-index. If that directory is lost, see strake restore", t.Index, listed.Name, listed.Server, t.Dir)
 	}
 	return n.startApart(ctx)
 }

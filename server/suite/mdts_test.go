@@ -55,6 +55,25 @@ func (c *cluster) placeAsAsked(bin string) error {
 	return nil
 }
 
+func TestStartThatLeavesOutAnMDTIsRefused(t *testing.T) {
+	c := newCluster(t, layoutAll, clusterOptions{mdts: 3})
+	c.lfs(t, "mkdir", "-i", "2", c.mnt+"/two")
+	shell(t, c.mnt, "echo text >two/f")
+	n := c.node(t, "all")
+	n.terminate(t)
+	for _, count := range []string{"1", "2"} {
+		args := slices.Clone(n.args)
+		args[slices.Index(args, "--mdts")+1] = count
+		out, err := output("", append([]string{"timeout", "60"}, args...)...)
+		if cmdStatus(err) != 1 || !strings.Contains(out, "say --mdts 3") {
+			t.Errorf("--mdts %s: %v: %s", count, err, out)
+		}
+	}
+	n.again(t)
+	must(t, c.waitMounted())
+	wantOutput(t, c.mnt, "cat two/f", "text")
+}
+
 // TestLfsPlacesDirectories runs the commands of "Where directories go" in docs/mdts.md.
 func TestLfsPlacesDirectories(t *testing.T) {
 	c := newCluster(t, layoutAll, clusterOptions{mdts: 4})

@@ -66,7 +66,7 @@ func (s *session) acknowledgeLoss(name string) error {
 	q := command.MDTChange{Verb: command.MDTAcknowledge, Target: name}
 	_, err := s.changeMDT(&q)
 	if err == nil {
-		s.printf("health no longer reports the loss of %s\n", q.Target)
+		s.printf("health no longer reports the loss of %s; strake check lists what is left of it\n", q.Target)
 	}
 	return err
 }
