@@ -54,6 +54,10 @@ func (p placements) mkdir(ctx context.Context, who *mdc.Caller, parent fid.FID, 
 		caller.Cred = who.Identify.Identify(who.PID, who.Cred)
 	}
 	caller.Uncheck() // The kernel has checked a setxattr.
+	// The MDT would let a real entry cover the snapshots. For mkdir(2), the kernel's lookup refuses that.
+	if string(q.Name) == fid.SnapshotsName && p.c.Lookup(ctx, &caller, parent, fid.SnapshotsName, new(attr.Attr)) == nil {
+		return status.Exist
+	}
 	caller.Umask = q.Umask
 	q.Policy.Depth = 1
 	defer p.c.unbelieve(parent) // The kernel knows nothing of the new name.

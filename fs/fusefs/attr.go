@@ -258,6 +258,9 @@ func (f *FS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name string, 
 	if code := f.xattrName(name); code != fuse.OK {
 		return code
 	}
+	if f.opts.reservesByXattr(name, data) {
+		return fuse.EPERM
+	}
 	if name == virtual.LayoutNext || name == virtual.LayoutBeside {
 		return f.next.set(f.callers.own(&in.InHeader), data, name == virtual.LayoutBeside)
 	}

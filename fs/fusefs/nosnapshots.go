@@ -24,6 +24,15 @@ func (o *Options) reserves(name string) bool {
 	return o.NoSnapshots && name == fid.SnapshotsName
 }
 
+// reservesByXattr is reserves for the virtual attribute that makes a directory.
+func (o *Options) reservesByXattr(name string, value []byte) bool {
+	if !o.NoSnapshots || name != virtual.Mkdir {
+		return false
+	}
+	var dir virtual.NewDir
+	return json.Unmarshal(value, &dir) == nil && o.reserves(string(dir.Name))
+}
+
 // hidesXattr reports whether a virtual attribute would list the names in hidden snapshots.
 func (o *Options) hidesXattr(name string) bool {
 	return o.NoSnapshots && strings.HasPrefix(name, virtual.SnapshotDiff)

@@ -57,6 +57,12 @@ func TestMountHidesSnapshots(t *testing.T) {
 		is(t, "symlink", os.Symlink("sub", name), unix.EPERM)
 		is(t, "link", os.Link(hiding+"/d/live", name), unix.EPERM)
 		is(t, "rename", os.Rename(hiding+"/d/sub", name), unix.EPERM)
+		for at, want := range map[string]string{hiding: "not permitted", c.mnt: "exists"} {
+			out, err := output(at, c.toolBinary(t), "lfs", "mkdir", "-i", "0", "d/.snapshots")
+			if err == nil || !strings.Contains(out, want) {
+				t.Errorf("lfs mkdir on %s: %v: %s", at, err, out)
+			}
+		}
 		wantOutput(t, c.mnt, "cat d/.snapshots/old/deleted", "text")
 	})
 
