@@ -177,31 +177,6 @@ func (f *FS) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status
 }
 
 // Values of lseek(2).
-const (
-	seekData = 3
-	seekHole = 4
-)
-
-// Lseek finds data or a hole.
-func (f *FS) Lseek(cancel <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut) fuse.Status {
-	if in.Whence != seekData && in.Whence != seekHole {
-		return fuse.EINVAL
-	}
-	ctx := f.begin(cancel, in.Pid, opSeek)
-	defer f.requests.free(ctx)
-	h, code := f.handle(ctx, &in.InHeader, in.Fh)
-	if code != fuse.OK {
-		return code
-	}
-	off, err := h.Seek(ctx, in.Offset, in.Whence == seekHole)
-	if err != nil {
-		return f.code("lseek", in.NodeId, err)
-	}
-	f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, coherence.HoldsInode)
-	out.Offset = off
-	return fuse.OK
-}
-
 // copyMax bounds what one request copies, so that a copy of any size can be interrupted and answers in time.
 const copyMax = 64 << 20
 
