@@ -22,6 +22,10 @@ const (
 	XattrCountPerNode = 4096
 )
 
+// XattrVolume is the CSI driver's record on a volume's directory. It is stored but not listed, so that a tool which makes the attributes of
+// two directories equal neither removes nor replaces it.
+const XattrVolume = "trusted.csi.volume"
+
 // XattrStored reports whether a name is in a namespace whose values the file system stores as they are.
 func XattrStored(name string) bool {
 	for _, p := range []string{XattrUser, XattrTrusted, XattrSecurity} {

@@ -56,6 +56,24 @@ func TestCSIVolumeHasItsSize(t *testing.T) {
 	}
 }
 
+func TestCSIVolumeStaysDynamicThroughCopiesOfAttributes(t *testing.T) {
+	need(t, "rsync")
+	c := newCluster(t, layoutAll, clusterOptions{})
+	d := startCSIDriver(t, c, c.mnt)
+	must(t, d.create(t, "v", 1<<20))
+	must(t, d.create(t, "other", 1<<20))
+	shell(t, d.root, "mkdir ../data")
+	lfsCopy := c.toolBinary(t) + " lfs copy "
+	for i, command := range []string{lfsCopy + "../data v", lfsCopy + "other v", "rsync -aX ../data/ v", "cp -aT other v"} {
+		shell(t, d.root, command)
+		if err := d.expand(t, "v", int64(i+2)<<20); err != nil {
+			t.Fatalf("after %s: %v", command, err)
+		}
+	}
+	must(t, d.delete(t, "v"))
+	d.awaitOnly(t, "other")
+}
+
 func TestCSIUnprivilegedRootKeepsToTheSize(t *testing.T) {
 	need(t, "setpriv", "chattr", "setfattr")
 	c := newCluster(t, layoutAll, clusterOptions{})

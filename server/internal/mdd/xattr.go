@@ -103,7 +103,8 @@ func (t *Txn) ListXattrs(c *attr.Cred, n *record.Inode) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if c.Root() || !strings.HasPrefix(string(x.Name), attr.XattrTrusted) {
+		maySee := c.Root() || !strings.HasPrefix(string(x.Name), attr.XattrTrusted)
+		if maySee && string(x.Name) != attr.XattrVolume {
 			list = append(append(list, x.Name...), 0)
 		}
 	}

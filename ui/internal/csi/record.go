@@ -7,12 +7,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/virtual"
 )
 
 // recordAttribute holds a record as JSON, on the volume's directory. Only a privileged pod can see or change it.
-const recordAttribute = "trusted.csi.volume"
+const recordAttribute = attr.XattrVolume
 
 // errStatic says that a volume has no record of its own.
 var errStatic = errors.New("the volume is static")
@@ -51,7 +52,7 @@ func readRecord(root handle, id string) (r record, err error) {
 	if err := dir.getJSON(virtual.Project, &project); err != nil {
 		return r, err
 	}
-	if project.ID != r.Project { // cp -a copies the record, and the copy must not change the original's limit.
+	if project.ID != r.Project { // An older MDT lets cp -a copy the record, and the copy must not change the original's limit.
 		return r, errStatic
 	}
 	return r, nil

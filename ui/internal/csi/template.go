@@ -105,7 +105,7 @@ func applyToComponent(c *layout.Component, p parameters) {
 	if c.Flags&layout.FlagExtension == 0 { // In an extension the field is the step by which the file grows.
 		c.StripeSize = cmp.Or(p.StripeSize, c.StripeSize)
 	}
-	if !c.Code.IsZero() { // The file that base is from may have got fewer stripes than a set.
+	if !c.Code.IsZero() { // The file that base is from may have got fewer stripes than the code has data blocks.
 		c.StripeCount = max(cmp.Or(p.StripeCount, c.StripeCount), uint32(c.Code.Data))
 	}
 }
