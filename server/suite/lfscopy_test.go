@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -206,6 +207,38 @@ func TestCopyWithinAndOutOfStrake(t *testing.T) {
 	if out, err := output("", m.toolBinary(t), "lfs", "copy", outside, tree); err == nil || !strings.Contains(out, "rename it") {
 		t.Errorf("a copy of a real .snapshots: %v: %s", err, out)
 	}
+	shell(t, outside, "rmdir 1/.snapshots; touch 1/.snapshots")
+	for _, destination := range []string{tree + "/1", tree + "/new"} {
+		out, err := output("", m.toolBinary(t), "lfs", "copy", "--delete", outside+"/1", destination)
+		if err == nil || !strings.Contains(out, "rename it") {
+			t.Errorf("a copy of a file .snapshots into %s: %v: %s", destination, err, out)
+		}
+	}
+}
+
+func TestCopyRefusesAnOverlapThroughAFileset(t *testing.T) {
+	c := newCluster(t, layoutProcesses, clusterOptions{clients: 2, extra: map[string]string{"client1": "-o rw"}})
+	shell(t, c.mnt, "mkdir -p top/part/sub; echo outer >top/f; echo inner >top/part/f")
+	n := c.node(t, "client1")
+	n.terminate(t)
+	n.args[slices.Index(n.args, "rw")] = "fileset=/top/part"
+	n.again(t)
+	must(t, c.waitMounted())
+	top, part := c.mnt+"/top", c.dirs()[1]
+	for _, refused := range []struct{ source, destination, why string }{
+		{part, top, "contains the source"},
+		{part + "/sub", c.mnt, "contains the source"},
+		{part, top + "/part/sub", "inside"},
+		{top, part, "inside"},
+		{top, part + "/new", "inside"},
+	} {
+		out, err := output("", c.toolBinary(t), "lfs", "copy", "--delete", refused.source, refused.destination)
+		if err == nil || !strings.Contains(out, refused.why) {
+			t.Fatalf("%+v: %v: %s", refused, err, out)
+		}
+	}
+	c.lfs(t, "copy", part, top+"/beside")
+	wantOutput(t, top, "cat f part/f beside/f | xargs", "outer inner inner")
 }
 
 func TestCopyOfAnOrdinaryUser(t *testing.T) {

@@ -74,7 +74,9 @@ func (s sandbox) run(o Options) (r result) {
 	}
 	o.Source = s.dir + "/" + o.Source
 	o.Destination = s.dir + "/" + o.Destination
-	o.Jobs = 4
+	if o.Jobs == 0 {
+		o.Jobs = 4
+	}
 	o.Changed = func(a Action, path string) { r.changes = append(r.changes, fmt.Sprint(a, " ", path)) }
 	o.Failed = func(path string, err error) { r.failures = append(r.failures, fmt.Sprint(path, ": ", err)) }
 	var progress Progress
@@ -364,11 +366,61 @@ func TestDeleteSparesAMountedTree(t *testing.T) {
 	s.wantTree("src", before)
 }
 
+func TestOverlapThroughABindMountIsRefused(t *testing.T) {
+	for name, c := range map[string]struct {
+		Options
+		want string
+	}{
+		"into the mount":    {Options{Source: "src", Destination: "bound"}, "inside"},
+		"new, in the mount": {Options{Source: "src", Destination: "bound/b/new"}, "inside"},
+		"out of the mount":  {Options{Source: "bound/b", Destination: "src", Delete: true}, "contains the source"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSandbox(t)
+			s.mount(s.dir+"/src/a", "bound", "", unix.MS_BIND, "")
+			before := s.describe("src")
+			if r := s.run(c.Options); r.err == nil || !strings.Contains(r.err.Error(), c.want) {
+				t.Errorf("%+v, want an error with %q", r, c.want)
+			}
+			s.wantTree("src", before)
+		})
+	}
+}
+
 func TestDestinationIsNotCopiedIntoItself(t *testing.T) {
 	s := newSandbox(t)
-	s.mount(s.dir+"/src/empty", "dst", "", unix.MS_BIND, "")
+	s.shell("mkdir dst")
+	s.mount(s.dir+"/dst", "src/empty", "", unix.MS_BIND, "")
 	if r := s.run(Options{}); len(r.failures) != 1 || !strings.Contains(r.failures[0], "do not overlap") {
 		t.Errorf("%+v", r)
+	}
+}
+
+func TestJoinedLinksKeepNoStaleBytes(t *testing.T) {
+	for _, join := range []string{"ln -f a b", "ln -f b a"} { // The walk meets the stale copy first in one of them.
+		s := newSandbox(t)
+		s.shell("mkdir plain; cd plain; echo 1 >a; echo 2 >b; touch -r a b")
+		o := Options{Source: "plain", Destination: "dst", Jobs: 1}
+		s.copy(o)
+		s.shell("cd plain; " + join)
+		if r := s.run(o); r.Failed > 0 {
+			s.shell("cmp plain/a dst/a || cmp plain/a dst/b")
+			o.Verify = strings.Contains(r.failures[0], "--verify")
+			s.copy(o)
+		}
+		s.wantTree("dst", s.describe("plain"))
+	}
+}
+
+func TestReplacementByAnotherKindIsReportedAsADeletion(t *testing.T) {
+	s := newSandbox(t)
+	s.shell("mkdir -p plain/d dst/f; touch plain/f dst/d; touch -r plain dst")
+	for _, dry := range []bool{true, false} {
+		r := s.copy(Options{Source: "plain", Destination: "dst", Delete: true, DryRun: dry})
+		want := strings.Split(strings.ReplaceAll("delete @/d,mkdir @/d,delete @/f,copy @/f", "@", s.dir+"/dst"), ",")
+		if diff := cmp.Diff(want, r.changes); diff != "" {
+			t.Errorf("dry run: %v (-want +got):\n%s", dry, diff)
+		}
 	}
 }
 

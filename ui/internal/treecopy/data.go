@@ -90,19 +90,19 @@ func dataRanges(size int64, files ...*handle) iter.Seq[byteRange] {
 	}
 }
 
-// each calls beside on another goroutine for a whole range if a helper is free, and else calls here. It stops at the
-// first error.
-func (m *dataMover) each(ranges iter.Seq[byteRange], here, beside func(byteRange) error) error {
+// each calls onHelper on another goroutine for a whole range if a helper is free, and else calls inline. It stops at
+// the first error.
+func (m *dataMover) each(ranges iter.Seq[byteRange], inline, onHelper func(byteRange) error) error {
 	helpers, failed := errgroup.WithContext(context.Background())
 	var err error
 	for r := range ranges {
 		if r.end-r.start == rangeBytes && m.helpers.TryAcquire(1) {
 			helpers.Go(func() error {
 				defer m.helpers.Release(1)
-				return beside(r)
+				return onHelper(r)
 			})
 		} else {
-			err = here(r)
+			err = inline(r)
 		}
 		if err != nil || failed.Err() != nil {
 			break
@@ -115,12 +115,12 @@ func (m *dataMover) each(ranges iter.Seq[byteRange], here, beside func(byteRange
 func (m *dataMover) copy(in, out *handle) error {
 	size := in.stat.Size
 	var written int64
-	here := func(r byteRange) error {
+	inline := func(r byteRange) error {
 		written = r.end
 		return m.copyRange(in, out, r)
 	}
-	beside := func(r byteRange) error { return m.reopenAndCopyRange(in, out, r) }
-	if err := m.each(dataRanges(size, in), here, beside); err != nil || written == size {
+	onHelper := func(r byteRange) error { return m.reopenAndCopyRange(in, out, r) }
+	if err := m.each(dataRanges(size, in), inline, onHelper); err != nil || written == size {
 		return err
 	}
 	return call("writing", out.path, func() error { return unix.Ftruncate(out.fd, size) })

@@ -26,6 +26,8 @@ type directory struct {
 	differed bool
 	// passesACL says that new entries inherit an ACL.
 	passesACL bool
+	// recasedName is the name of some entry in another case, or empty. The walker sets it.
+	recasedName string
 	// users counts the walker, and the files that are under way.
 	users atomic.Int32
 }
@@ -37,10 +39,16 @@ func (d *directory) close() {
 
 // existing opens an entry of the copy. It returns nil if there is none.
 func (d *directory) existing(name string) (*handle, error) {
-	if d.isNew {
+	mayBeSnapshots := name == fid.SnapshotsName && d.destination.fd != noDescriptor
+	if d.isNew && !mayBeSnapshots {
 		return nil, nil
 	}
-	return d.destination.lookUp(name)
+	found, err := d.destination.lookUp(name)
+	if found != nil && mayBeSnapshots && found.slot() == fid.SlotList {
+		found.close()
+		return nil, found.refusal("not copied", "the destination shows its snapshots under this name: rename it in the source")
+	}
+	return found, err
 }
 
 // mkdir makes and opens a subdirectory. It is no error if another shard has just made it.
@@ -98,9 +106,6 @@ func (c *copier) openSubdirectory(parent *directory, name string) (_ *directory,
 	if err := checkApart(d.destination, c.ends.source); err != nil {
 		return nil, err
 	}
-	if name == fid.SnapshotsName && !d.isNew && d.destination.slot() == fid.SlotList {
-		return nil, d.source.refusal("not copied", "the destination shows its snapshots under this name: rename it")
-	}
 	if d.isNew {
 		c.report.changed(MakeDirectory, d.destination.path)
 	}
@@ -117,22 +122,32 @@ func (d *directory) closeOnError(err *error) {
 func (c *copier) makeCopy(d, parent *directory, name string) (err error) {
 	replacesFile := d.destination != nil
 	d.destination.close()
+	if replacesFile {
+		if _, err := d.source.isEmpty(); err != nil { // The file stays if the directory cannot be read.
+			return err
+		}
+		if err := c.removeReplacedFile(parent.destination, name); err != nil {
+			return err
+		}
+	}
 	if c.DryRun {
 		d.destination = &handle{fd: noDescriptor, path: parent.destination.pathOf(name)}
 		d.isNew = true
 		return nil
 	}
-	if replacesFile {
-		if _, err := d.source.isEmpty(); err != nil { // The file stays if the directory cannot be read.
-			return err
-		}
+	d.destination, d.isNew, err = parent.destination.mkdir(name, c.user.initialMode(d.attributes, parent)|ownerAccess)
+	return err
+}
+
+func (c *copier) removeReplacedFile(parent *handle, name string) error {
+	if !c.DryRun {
 		// EISDIR says that another shard has replaced the file already.
-		if err := parent.destination.remove(name, 0); err != nil && !errors.Is(err, unix.EISDIR) {
+		if err := parent.remove(name, 0); err != nil && !errors.Is(err, unix.EISDIR) {
 			return err
 		}
 	}
-	d.destination, d.isNew, err = parent.destination.mkdir(name, c.user.initialMode(d.attributes, parent)|ownerAccess)
-	return err
+	c.report.changed(Delete, parent.pathOf(name))
+	return nil
 }
 
 // prepare makes a directory's copy ready for new entries.
@@ -179,6 +194,7 @@ func (c *copier) release(d *directory) {
 		c.report.changed(Update, d.destination.path)
 	}
 	if !c.DryRun {
+		c.reportMergedNames(d)
 		c.report.failed(c.finish(d))
 	}
 }

@@ -103,7 +103,7 @@ func (e *ends) openTreeDestination(o Options) error {
 	}
 	slot := e.source.slot()
 	isInSnapshot := slot != fid.SlotLive && slot != fid.SlotList
-	if isWithin(e.source, e.destination) && !isInSnapshot { // No listing leads into a snapshot.
+	if isWithin(e.source, e.destination) && !isInSnapshot { // A rollback is safe: no listing of the destination leads into a snapshot.
 		return e.destination.refusal("refused", "it contains the source, which the copy could overwrite: choose another destination")
 	}
 	if o.Delete && sourceIsEmpty {
@@ -135,49 +135,6 @@ func (e *ends) makeDestination(o Options) error {
 
 func errInsideSource(path string) error {
 	return &os.PathError{Op: "refused", Path: path, Err: errors.New("it is the source or lies inside it: choose a destination outside")}
-}
-
-// isWithin reports whether a directory is ancestor or lies below it. It cannot look above a bind mount, a fileset or a
-// directory that the user may not search, so checkApart completes it.
-func isWithin(dir, ancestor *handle) bool {
-	if sameInode(dir, ancestor) {
-		return true
-	}
-	parent, err := dir.open("..", forAttributes)
-	if err != nil {
-		return false
-	}
-	defer parent.close()
-	return parent.id() != dir.id() && isWithin(parent, ancestor)
-}
-
-// checkApart fails if a directory of one tree is the top of the other.
-func checkApart(dir, otherTop *handle) error {
-	if dir.fd != noDescriptor && otherTop.fd != noDescriptor && sameInode(dir, otherTop) {
-		return dir.refusal("left out", "it is "+otherTop.path+" under another name: choose trees that do not overlap")
-	}
-	return nil
-}
-
-// sameInode also recognises an inode through two mounts of one strake file system, whose device numbers differ. Two
-// file systems can have the same inode number too, but not with the same ctime. A snapshot has numbers of its own.
-func sameInode(a, b *handle) bool {
-	if a.id() == b.id() {
-		return true
-	}
-	if a.stat.Ino != b.stat.Ino || !a.isOnStrake() || !b.isOnStrake() {
-		return false
-	}
-	before := a.currentCtime()
-	between := b.currentCtime()
-	after := a.currentCtime() // The inode may be changing.
-	return before <= between && between <= after
-}
-
-func (h *handle) currentCtime() int64 {
-	now := *h         // Other goroutines read the stat of an end.
-	_ = now.refresh() // The earlier ctime then stands.
-	return now.stat.Ctim.Nano()
 }
 
 // slot says which snapshot of strake an inode is in. It is fid.SlotLive on other file systems.

@@ -61,7 +61,7 @@ type fileSystem struct {
 func (fs fileSystem) flush() error {
 	dir := fs.dir
 	syncfsErr := call("flushing", dir.path, func() error { return unix.Syncfs(dir.fd) })
-	// Even after that has failed: both report a loss once, so this one would fail the next run.
+	// Also after a failed syncfs. The attribute reports each loss once, and would otherwise fail the next run.
 	_, err := dir.readXattr("flushing", func(b []byte) (int, error) { return unix.Fgetxattr(dir.fd, virtual.Sync, b) })
 	if errors.Is(err, unix.ENODATA) || errors.Is(err, unix.EOPNOTSUPP) {
 		if dir.isOnStrake() {

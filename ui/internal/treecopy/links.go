@@ -92,6 +92,9 @@ func (c *copier) link(g *linkGroup, f *file) error {
 	}
 	name := f.name
 	if f.old != nil {
+		if err := c.checkJoin(f, first); err != nil {
+			return err
+		}
 		name = temporaryName(f.ino)
 		if err := first.fsync(); err != nil { // A small new file is not on disk yet.
 			return err
@@ -105,6 +108,16 @@ func (c *copier) link(g *linkGroup, f *file) error {
 		return err
 	}
 	return f.publish(name)
+}
+
+// checkJoin guards the replacement of f.old by a link to first. If both look current, the source has joined two files
+// of one size and mtime, and only the bytes tell which copy is right.
+func (c *copier) checkJoin(f *file, first *handle) error {
+	looksCurrent := f.old.kind() == unix.S_IFREG && sameVersion(&f.old.stat, &f.source.stat)
+	if looksCurrent && !c.Verify && c.data.compare(f.source, first) != nil {
+		return f.old.refusal("not linked", "its other name "+first.path+" does not read as the source does: run the command with --verify")
+	}
+	return nil
 }
 
 // openBelow opens a path forAttributes, one name at a time.

@@ -1,10 +1,6 @@
 package treecopy
 
-import (
-	"strings"
-
-	"golang.org/x/sys/unix"
-)
+import "golang.org/x/sys/unix"
 
 // lostAndFound at the top of the destination belongs to its file system.
 const lostAndFound = "lost+found"
@@ -62,13 +58,16 @@ func (c *copier) pruneEntry(d *directory, e entry) error {
 	defer old.close()
 	f := &file{entry: entry{name: e.name, ino: source.stat.Ino}, dir: d, source: source, old: old}
 	f.removeOld = func() error { return c.removeDeleted(d, e) }
-	if err := c.place(f); err != nil || !c.DryRun {
-		return err
+	if c.DryRun { // It renames nothing, so nothing else calls removeOld.
+		if err := f.removeOld(); err != nil {
+			return err
+		}
 	}
-	return f.removeOld() // A dry run renames nothing.
+	return c.place(f)
 }
 
 // removeDeleted removes an entry, unless it may be the only copy of something that the source has under another name.
+// A rename during the run can hide a file from the walk, and shows in the ctime of the directory that it has left.
 func (c *copier) removeDeleted(d *directory, e entry) error {
 	now, err := d.source.reopen(forAttributes) // That fails in a snapshot that was destroyed.
 	if err != nil {
@@ -82,23 +81,6 @@ func (c *copier) removeDeleted(d *directory, e entry) error {
 		return d.destination.refusal("deletion stopped", "it ignores the case of names: copy without --delete")
 	}
 	return c.removeTree(d.destination, e)
-}
-
-// ignoresCaseOf reports whether a directory finds an entry under another case, which no hard link explains.
-func (h *handle) ignoresCaseOf(name string) bool {
-	otherName := strings.ToUpper(name)
-	if otherName == name {
-		otherName = strings.ToLower(name)
-	}
-	other, _ := h.lookUp(otherName)
-	defer other.close()
-	if otherName == name || other == nil {
-		return false
-	}
-	found, _ := h.lookUp(name)
-	defer found.close()
-	hasOneName := other.isDirectory() || other.stat.Nlink == 1
-	return found != nil && found.id() == other.id() && hasOneName
 }
 
 func (c *copier) removeTree(parent *handle, e entry) error {

@@ -11,7 +11,8 @@ import (
 )
 
 // A temporary name has the source's inode number, by which a shard knows its own leftovers. It also has a random
-// number, so that a run never renames the half-written file of another. Its prefix keeps it out of the trash.
+// number, so that a run never renames the half-written file of another. The MDT keeps names
+// that begin with virtual.MigratePrefix out of the trash.
 const (
 	temporaryPrefix = virtual.MigratePrefix + "copy."
 	temporaryFormat = temporaryPrefix + "%016x.%016x"

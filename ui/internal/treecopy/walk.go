@@ -4,6 +4,9 @@ package treecopy
 func (c *copier) copyDirectory(d *directory) {
 	c.report.failed(c.removeLeftovers(d, c.Shard.owns))
 	for e, err := range d.source.entries() {
+		if d.recasedName == "" {
+			d.recasedName = otherCase(e.name)
+		}
 		switch {
 		case c.report.fatal() != nil:
 			return
