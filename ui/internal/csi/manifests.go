@@ -78,9 +78,6 @@ func (o ManifestOptions) check() error {
 				f.name, f.value)
 		}
 	}
-	if filepath.Dir(filepath.Clean(o.Mount)) == "/" {
-		return fmt.Errorf("--mount %s would give the driver's pods all of /: mount strake deeper, such as at /mnt%[1]s", o.Mount)
-	}
 	if relative, err := filepath.Rel(o.Mount, o.Root); err != nil || !filepath.IsLocal(relative) {
 		return fmt.Errorf("--root %s is outside %s: give --mount the hosts' mount point of strake", o.Root, o.Mount)
 	}
