@@ -120,7 +120,7 @@ test-csi:
 
 # The tests of two mounts on Debian's kernels under qemu, whose software emulation is about 16 times slower than its host.
 KERNELS = 6.1 6.12
-KERNEL_TESTS = ^Test(Exact|Mappings|TasksOfTwoMounts|TasksReadAtTheEnd|WritesOfTwoMounts|WritesFollowThe|ReadBesideATruncate|AWriteBehindTheEnd|DropsUndoNoWrite|AppendsOfAllMounts|ReaderOfAGrowingFile|SizeIsRightOnBoth|DirectAndBuffered|MountsThatFight|AnOldHandleReads|RacingRenames|ClientRestartsUnderLoad|MountOutlivesItsWorker)
+KERNEL_TESTS = ^Test(Exact|Mappings|TasksOfTwoMounts|TasksReadAtTheEnd|WritesOfTwoMounts|WritesFollowThe|ReadBesideATruncate|AWriteBehindTheEnd|DropsUndoNoWrite|AppendsOfAllMounts|ReaderOfAGrowingFile|SizeIsRightOnBoth|DirectAndBuffered|MountsThatFight|AnOldHandleReads|RacingRenames|ClientRestartsUnderLoad|MountOutlivesItsWorker|HardLinksOpenAfterACrash)
 
 test-kernels:
 	@.ci/install

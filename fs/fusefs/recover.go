@@ -160,6 +160,8 @@ func (r *recovery) take(in, out []byte) {
 	case h.Opcode == kernelWrite: // Every handle that can write is lost.
 		coherence.Takeover{Cache: r.cache}.RefuseWrite((*fuse.WriteIn)(unsafe.Pointer(h)))
 		code = fuse.EIO
+	case h.Opcode == kernelRead && r.purge.Replaces(h.NodeId):
+		code = fuse.EIO
 	case h.Unique&resent != 0 && h.Opcode != kernelInterrupt && !repeatable(h), h.Pid != 0 && unix.Tgkill(r.dead, int(h.Pid), 0) == nil:
 		code = fuse.EIO
 	default:

@@ -119,6 +119,23 @@ func TestMountOutlivesItsWorker(t *testing.T) {
 }
 
 // TestCrashWhileAnOSTIsDown holds that the size of one open file does not keep the mount from being served.
+// TestHardLinksOpenAfterACrash: the kernel's inode from before the crash is kept by the other name, and by an open file.
+func TestHardLinksOpenAfterACrash(t *testing.T) {
+	t.Parallel()
+	m := newMounts(t, 2)
+	dirs := m.folders(t)
+	shell(t, dirs[0], "echo old | tee a >c; ln a b; ln c d; ln -s a e; ln -P e f; cat a b c d e f")
+	kept := openForTest(t, dirs[0]+"/c", os.O_RDONLY)
+	m.crashWorker(t, m.client(t, 0))
+	wantOutput(t, dirs[0], "cat a b c d e f | uniq", "old")
+	_ = kept.Close() // The kernel forgets the old inode, and keeps the new one.
+	shell(t, dirs[1], "echo new | tee a >c; rm d")
+	wantOutput(t, dirs[0], "test ! -e d; cat a b c e f | uniq", "new")
+	m.crashWorker(t, m.client(t, 0))
+	shell(t, dirs[1], "mv a g; mv b h; mv c i")
+	wantOutput(t, dirs[0], "test ! -e a; test ! -e b; test ! -e c; cat g h i | uniq", "new")
+}
+
 func TestCrashWhileAnOSTIsDown(t *testing.T) { // Not in parallel: another test's child would close the written file, and wait for the OST.
 	m := newMounts(t, 1)
 	dir := m.folder(t)

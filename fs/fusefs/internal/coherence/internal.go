@@ -26,6 +26,8 @@ const (
 	nodeDirectory = 1<<64 - 2
 	// probeNode is a file in it that the file system does not have.
 	probeNode = nodeDirectory - 1
+	// absentNode is a node that the kernel never has.
+	absentNode = probeNode - 1
 )
 
 // nodeDirectoryName is longer than any name of the file system, so it hides none.
@@ -47,6 +49,8 @@ type internalReplies struct {
 	parent, child uint64
 	childType     uint32
 	retried       atomic.Bool
+	// replaces is a node that the LOOKUP of absentNode finds, with another generation than the kernel has.
+	replaces uint64
 	// abandoned says that the lock under which that name was true has gone.
 	abandoned atomic.Bool
 	// lookups counts the LOOKUP requests.
@@ -145,6 +149,10 @@ func (m *mount) internalLookup(e *internalReplies, parent uint64, name string, o
 	switch {
 	case e.abandoned.Load():
 		return fuse.EINTR // It leaves the kernel's cache as it is.
+	case parent == absentNode && e.replaces != 0:
+		out.NodeId = e.replaces
+		out.Generation = Generation + 1
+		out.Attr = m.placeholder(e.replaces, attr.TypeFile)
 	case parent == e.parent && name != ".":
 		out.NodeId = e.child
 		out.Attr = m.placeholder(e.child, e.childType)

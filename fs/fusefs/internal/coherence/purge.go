@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/internal/procfs"
 )
@@ -38,6 +37,9 @@ func (k *Conn) Resend() error { return k.send(notification(notifyResend)) }
 // WRITEs, and calls Hold for each READ. Safe for concurrent use.
 type Purge struct {
 	cache *Cache
+	// nodes are those of the ledger, and ambiguous those of them that may have several valid names.
+	nodes     []uint64
+	ambiguous map[uint64]bool
 
 	mu sync.Mutex
 	// held has the pages that READs keep locked, by node. They have no bytes yet. guarded by mu
@@ -49,8 +51,16 @@ type Purge struct {
 // NewPurge takes the place of Cache.Start.
 func NewPurge(c *Cache) *Purge {
 	c.probed.Store(true)
-	return &Purge{cache: c, held: map[uint64][]extent.Extent{}, grown: make(chan struct{})}
+	p := &Purge{cache: c, held: map[uint64][]extent.Extent{}, grown: make(chan struct{})}
+	p.nodes, p.ambiguous = c.Inodes.all()
+	if !procfs.HasCapability(unix.CAP_DAC_READ_SEARCH) { // Then no name was cached.
+		clear(p.ambiguous)
+	}
+	return p
 }
+
+// Replaces reports whether the purge replaces the kernel's inode of a node. A READ of it must fail, since no later drop would reach its pages.
+func (p *Purge) Replaces(node uint64) bool { return p.ambiguous[node] }
 
 // Hold notes a READ that gets no reply during the purge.
 func (p *Purge) Hold(in *fuse.ReadIn) {
@@ -124,42 +134,32 @@ func (h nameHistory) ambiguous() bool { return h.others > 1 }
 // Run purges. open are the nodes that have handles. late says that pages are still being dropped: dirty ones wait for a truncate that is held.
 func (p *Purge) Run(open []uint64) (late bool, err error) {
 	c := p.cache
-	nodes, ambiguous := c.Inodes.all()
 	c.invalidateAttrs(fuse.FUSE_ROOT_ID)
-	for _, node := range nodes {
+	for _, node := range p.nodes {
 		c.invalidateAttrs(node)
 	}
 	if !procfs.HasCapability(unix.CAP_DAC_READ_SEARCH) { // Then no name was cached.
 		return !p.dropPages(open), nil
 	}
-	if err := p.openEach(nodes, new(internalReplies), func(int) {}); err != nil {
+	if err := p.expireNames(p.nodes); err != nil {
 		return false, err
 	}
 	late = !p.dropPages(open)
-	// The kernel gives up an inode whose type changes, with all its dentries. Open files of it fail with EIO.
-	otherType := &internalReplies{getattr: func(_ Request, h *fuse.InHeader, out *fuse.AttrOut) error {
-		out.Attr = fuse.Attr{Ino: h.NodeId, Mode: attr.TypeDir}
-		return nil
-	}}
-	err = p.openEach(ambiguous, otherType, func(fd int) {
-		_ = unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_BASIC_STATS, new(unix.Statx_t)) // It fails with EIO.
-	})
-	return late, err
+	return late, p.replaceAmbiguous()
 }
 
-// openEach opens nodes by handle, which expires their newest names, and calls use with each descriptor.
-func (p *Purge) openEach(nodes []uint64, replies *internalReplies, use func(fd int)) error {
+// expireNames opens nodes by handle, which expires their newest names.
+func (p *Purge) expireNames(nodes []uint64) error {
 	c := p.cache
 	root, err := c.useAnchor()
 	if err != nil {
 		return err
 	}
 	defer c.releaseAnchor()
-	return c.internal.run(replies, func() error {
+	return c.internal.run(new(internalReplies), func() error {
 		for _, node := range nodes {
 			fd, err := c.Names.openPath(root, node)
 			if err == nil {
-				use(fd)
 				_ = unix.Close(fd)
 			} else if !errors.Is(err, unix.ESTALE) && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EPERM) {
 				return fmt.Errorf("expire the name of %v: %w", c.FID(node), err)
@@ -169,14 +169,51 @@ func (p *Purge) openEach(nodes []uint64, replies *internalReplies, use func(fd i
 	})
 }
 
+// replaceAmbiguous makes the kernel give up the inodes that may have several valid names. Their open files then fail with EIO, and a lookup
+// gets a new inode.
+//
+// Only a LOOKUP that finds the node with another generation does both (fuse_iget in Linux's fs/fuse/inode.c). Other replies leave the bad inode
+// in the kernel's table, where each name finds it again for as long as another name or an open file keeps it. The LOOKUP is that of a handle
+// of absentNode, so it waits for no directory's lock. The open then fails, and the kernel forgets the inode that it has just made.
+func (p *Purge) replaceAmbiguous() error {
+	c := p.cache
+	root, err := c.useAnchor()
+	if err != nil {
+		return err
+	}
+	defer c.releaseAnchor()
+	for node := range p.ambiguous {
+		c.Inodes.countLookup(node)
+		replies := &internalReplies{replaces: node}
+		err := c.internal.run(replies, func() error {
+			_, err := openByHandle(root, absentNode, unix.O_PATH)
+			return err
+		})
+		if replies.lookups.Load() == 0 {
+			return fmt.Errorf("expire the names of %v: %w", c.FID(node), err)
+		}
+	}
+	return nil
+}
+
+// countLookup adds a reply with a node to its count, so that the kernel's FORGET of it takes no other reply's.
+func (t *Inodes) countLookup(node uint64) {
+	s := t.lock(node)
+	defer s.mu.Unlock()
+	e := s.nodes[node]
+	e.lookups++
+	s.storeLocked(node, e)
+}
+
 // all lists the nodes, and those of them whose names are ambiguous.
-func (t *Inodes) all() (nodes, ambiguous []uint64) {
+func (t *Inodes) all() (nodes []uint64, ambiguous map[uint64]bool) {
+	ambiguous = map[uint64]bool{}
 	for i := range t.shards {
 		s := t.lock(uint64(i))
 		for node, e := range s.nodes {
 			nodes = append(nodes, node)
 			if e.names.ambiguous() {
-				ambiguous = append(ambiguous, node)
+				ambiguous[node] = true
 			}
 		}
 		s.mu.Unlock()
