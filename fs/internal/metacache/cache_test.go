@@ -67,6 +67,24 @@ func TestALookupBesideAnOwnChangeIsNotBelieved(t *testing.T) {
 	}
 }
 
+// TestAGetattrBesideAnOwnChangeIsNotBelieved: the getattr brings the lock and the old mode, so the reply to the chmod brings no lock.
+func TestAGetattrBesideAnOwnChangeIsNotBelieved(t *testing.T) {
+	for _, known := range []bool{false, true} {
+		c := newCache()
+		if known {
+			c.keep(&Request{}, &mdc.Entry{Attr: attr.Attr{FID: one}, Lock: 1, Bits: ldlm.Lookup}, false, here)
+		}
+		getattr, chmod := c.BeginReport(one), c.BeginReport(one)
+		c.Invalidate(one)
+		c.Keep(&getattr, lookedUp(one), Entry{})
+		c.KeepChange(&chmod, &mdc.Entry{Attr: attr.Attr{FID: one, Mode: 0o600}}, Entry{})
+		var a attr.Attr
+		if c.Peek(one, &a) && a.Mode != 0o600 {
+			t.Errorf("known %v: the mode from before the chmod is believed", known)
+		}
+	}
+}
+
 // TestARenameMovesOnlyWhatTheServerMoved: another client may have exchanged the names before the server came to a rename.
 func TestARenameMovesOnlyWhatTheServerMoved(t *testing.T) {
 	rename := func(c *Cache, moved fid.FID, meanwhile func()) {

@@ -66,6 +66,9 @@ func (c *Cache) keep(r *Request, e *mdc.Entry, own bool, entry name) {
 		n = nil
 	}
 	if e.Lock == 0 && n == nil {
+		if own { // Another request may have cached the inode meanwhile.
+			c.Invalidate(f)
+		}
 		return
 	}
 	deferred := c.deferred(f) // Before the mutex, which comes after write-back's.
@@ -89,9 +92,6 @@ func (c *Cache) keep(r *Request, e *mdc.Entry, own bool, entry name) {
 		n.changedLocked(e.Created)
 	}
 	if !newest || n.dead || deferred {
-		if own {
-			n.valid &^= attrBits
-		}
 		return
 	}
 	known := n.leadsLocked(entry)
@@ -108,10 +108,11 @@ func (c *Cache) keep(r *Request, e *mdc.Entry, own bool, entry name) {
 	}
 }
 
-// changedLocked drops what a change by this client may have outdated besides the attributes.
+// changedLocked drops what a change by this client may have outdated. That includes the attributes: a request beside the change may
+// have cached the old ones, under a lock that does not cover the change's reply.
 func (n *inode) changedLocked(created bool) {
 	n.xattrs = nil // chmod changes an ACL.
-	n.valid &^= ldlm.Xattr
+	n.valid &^= attrBits | ldlm.Xattr
 	n.permValid = false
 	n.open.outdateLocked()
 	if created {
