@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -29,6 +30,10 @@ func replace(o *MountOptions) (int, error) {
 	return fd, nil
 }
 
+// lateCallTime is how long a call may need after it has found the exposed local directory. The kernel checks the immutable flag only
+// after the path walk (may_o_create in Linux's fs/namei.c), and does not show whether a call is between the two.
+const lateCallTime = 250 * time.Millisecond
+
 // replaceInTwoSteps unmounts and mounts. Between the two, only the immutable flag keeps writes off the local directory.
 func replaceInTwoSteps(o *MountOptions, local mountpoint.Local) (int, error) {
 	thaw := local.Freeze()
@@ -40,10 +45,17 @@ func replaceInTwoSteps(o *MountOptions, local mountpoint.Local) (int, error) {
 	if err := fusermount.Detach(o.Dir); err != nil {
 		return -1, fmt.Errorf("remove the dead mount: %w", err)
 	}
-	fd, err := attachAndWarn(o)
+	exposed := mountpoint.OpenLocal(o.Dir) // An ordinary user could not open it under the dead mount.
+	defer exposed.Close()
+	fd, err := attach(o)
 	if err != nil {
-		return -1, errors.Join(err, mountpoint.Block(o.Dir))
+		err = errors.Join(err, mountpoint.Block(o.Dir))
 	}
+	time.Sleep(lateCallTime)
+	if err != nil {
+		return -1, err
+	}
+	warnIfHiding(o, exposed)
 	return fd, nil
 }
 
