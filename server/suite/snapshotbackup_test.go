@@ -276,10 +276,15 @@ func (o offsite) follow(c *cluster, heading, from, to string) {
 	t := o.t
 	t.Helper()
 	commands := commandsBelow(t, "docs/offsite-backup.md", heading)
-	c.script(t, fmt.Sprintf(`FS=%s OLD=%s NEW=%s WORK=%s; COPY=$WORK/copy; cd $WORK
+	out := c.script(t, fmt.Sprintf(`FS=%s OLD=%s NEW=%s WORK=%s; COPY=$WORK/copy; cd $WORK
 		export RESTIC_REPOSITORY=$WORK/restic RESTIC_PASSWORD=secret RESTIC_CACHE_DIR=$WORK/cache
 		lctl() { %s lctl --sock /run/strake/*-%d.sock "$@"; }
 		%s`, c.mnt, from, to, o.site, c.toolBinary(t), c.node(t, "mds").cmd.Process.Pid, strings.Join(commands, "")))
+	for line := range strings.Lines(out) { // The page repeats rsync for one error only, and that must hide no other.
+		if strings.HasPrefix(line, "rsync: ") && !strings.Contains(line, "ACL_TYPE_DEFAULT): Permission denied") {
+			t.Errorf("%s: %s", heading, line)
+		}
+	}
 }
 
 func TestOffsiteBackupRestoresIntoANewCluster(t *testing.T) {
@@ -310,7 +315,7 @@ func (o offsite) backUp() (last map[string]fileFacts) {
 	t := o.t
 	c := newCluster(t, layoutProcesses, clusterOptions{})
 	rng := rand.New(rand.NewPCG(seed(t), 0))
-	c.script(t, `mkdir -p random wide gone/sub tofile/sub tolink moved acl; lfs setstripe -c 2 -S 64K wide; seq 300000 >wide/big
+	c.script(t, `mkdir -p random wide gone/sub tofile/sub tolink tohardlink moved acl; lfs setstripe -c 2 -S 64K wide; seq 300000 >wide/big
 		echo x | tee gone/sub/f tofile/sub/f tolink/f todir stealthy split kept '#comment' ';comment' "$(printf 'odd\n\377')" acl/f >setuid
 		truncate -s 16M sparse; echo end >>sparse; ln kept moved/link; ln split split2; ln -s kept soft; mkfifo fifo; mknod null c 1 3
 		setfacl -m u:7:rw acl/f; setfacl -m g:8:rx,d:u:7:rwx acl; setfattr -n user.a -v 1 acl/f wide; setfattr -n trusted.b -v 2 sparse
@@ -321,7 +326,7 @@ func (o offsite) backUp() (last map[string]fileFacts) {
 	o.follow(c, "Add a snapshot", "", "s0")
 	o.follow(c, "The first copy", "", "s0")
 	c.script(t, `rm -r gone tofile tolink todir; echo y >tofile; ln -s wide tolink; mkdir todir; echo y | tee todir/f '#comment' >';comment'
-		mv moved arrived; cp -p split new; mv new split2; ln wide/big acl/big; ln -sfn sparse soft; chmod 750 .
+		rmdir tohardlink; ln kept tohardlink; mv moved arrived; cp -p split new; mv new split2; ln wide/big acl/big; ln -sfn sparse soft; chmod 750 .
 		echo y | dd of=sparse bs=1M seek=4 conv=notrunc; echo y | dd of=wide/big bs=64K seek=3 conv=notrunc
 		setfacl -b acl/f; setfacl -m u:9:r setuid; setfattr -x user.a wide; setfattr -n user.a -v 3 acl/f
 		touch -r stealthy $W/time; echo y >stealthy; touch -r $W/time stealthy`)
