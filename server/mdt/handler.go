@@ -209,6 +209,7 @@ func New(o Options) (*Handler, error) {
 		o: o, dev: o.Device, tables: o.Tables, ns: ns, opens: newOpenTable(),
 		log: o.Log, registry: cmp.Or(o.Stats, stats.NewRegistry()), contextOf: (*rpc.Call).Context, restored: map[[16]byte][]*seqUse{},
 	}
+	ns.Mtimes.Format = h.format
 	h.usage = cmp.Or(o.Usage, ns.Usage)
 	ns.Usage, ns.Objects = h.usage, objectLog{o.Objects}
 	if o.Limits != nil {

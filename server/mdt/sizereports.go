@@ -255,7 +255,7 @@ func (s *sizeReports) applyOne(ctx context.Context, file *reportedFile, r *wirep
 		}
 	}
 	if n.SizeValid {
-		s.h.ns.Mtimes.Forget(f)
+		s.h.ns.Mtimes.Forget(n)
 	}
 	if changed {
 		stamped := len(r.Data) > 0 || s.h.ops.Sharing.Level.Load() == mdop.ShareReads

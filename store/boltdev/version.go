@@ -29,7 +29,7 @@ var formatChanges = [formatVersion + 1]string{
 	3: "format 3: no record is rewritten; from now on the newest entries of large folders may be in a journal, which older programs would not read",
 	4: "format 4: records gain checksums, which older programs would take for data; the target rewrites its database in the background once there is room for a copy",
 	5: "format 5: no record is rewritten; older programs would not heed replicas, mirrors, the trash, snapshots, or the records that tell a current directory from an outdated one",
-	6: "format 6: no record is rewritten; older programs would take the entries that lead to other MDTs for damage, and would not read placements",
+	6: "format 6: no record is rewritten; older programs would take the entries that lead to other MDTs for damage, and would not read placements or the times of open files",
 }
 
 func checkFormat(version uint64) error {

@@ -193,7 +193,7 @@ func (t *Txn) SwapLayouts(a, b *record.Inode) error {
 		n.SizeValid = known
 		n.State |= written
 		t.Touch(n)
-		t.NS.Mtimes.Forget(n.FID) // The times of the objects that it gets are not its own.
+		t.NS.Mtimes.Forget(n) // The times of the objects that it gets are not its own.
 	}
 	if err := t.swapData(a, b); err != nil {
 		return err

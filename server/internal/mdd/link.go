@@ -127,7 +127,7 @@ func (t *Txn) DeleteOrphan(f fid.FID) {
 func (t *Txn) Destroy(n *record.Inode) error {
 	t.Untrash(n)
 	t.Died = append(t.Died, n.FID)
-	t.NS.Mtimes.Forget(n.FID)
+	t.NS.Mtimes.Forget(n)
 	t.Charges.remove(n)
 	t.Tx.Delete(t.NS.Tables.Inode, t.key(n.FID))
 	for x, err := range n.Xattrs.All {

@@ -98,7 +98,7 @@ const (
 //	        0 layout, 1 default layout of a directory, 2 symlink target, 3 access ACL, 4 default ACL (both as xattrs),
 //	        5 parent links (links.go), 6 xattrs (xattr.go), 7 data on the MDT (data.go), 8 its entry of the trash (trash.go),
 //	        since format 5 also 9 data ID, and 10 what a keeper knows of itself (keeper.go),
-//	        since format 6 also 11 a directory's placement.Dir
+//	        since format 6 also 11 a directory's placement.Dir, and 12 a file's MtimeMark (mtimemark.go)
 type Inode struct {
 	attr.Attr
 	// State holds the State bits, but for StateSizeValid, which is Attr.SizeValid.
@@ -119,12 +119,13 @@ type Inode struct {
 	Xattrs                         Xattrs
 	data, Trash                    []byte
 	dataID, kept, placement        []byte
+	mtimeMark                      []byte
 }
 
 // sections lists the sections by their numbers.
-func (n *Inode) sections() [12]*[]byte {
+func (n *Inode) sections() [13]*[]byte {
 	return [...]*[]byte{&n.Layout, &n.DefaultLayout, &n.Symlink, (*[]byte)(&n.ACL), (*[]byte)(&n.DefaultACL), (*[]byte)(&n.Links),
-		(*[]byte)(&n.Xattrs), &n.data, &n.Trash, &n.dataID, &n.kept, &n.placement}
+		(*[]byte)(&n.Xattrs), &n.data, &n.Trash, &n.dataID, &n.kept, &n.placement, &n.mtimeMark}
 }
 
 // Posix is n as the rules of permission see it.
@@ -216,7 +217,8 @@ func (n *Inode) AppendTo(b []byte) []byte {
 		b = be.AppendUint64(b, v)
 	}
 	for i, section := range n.sections() {
-		if s := *section; len(s) > 0 {
+		isOutdated := section == &n.mtimeMark && n.SizeValid
+		if s := *section; len(s) > 0 && !isOutdated {
 			b = append(b, byte(i))
 			b = binary.AppendUvarint(b, uint64(len(s)))
 			b = append(b, s...)
@@ -289,7 +291,8 @@ func (n *Inode) decodeSections(v []byte) error {
 		}
 		badDataID := sections[i] == &n.dataID && size != fid.KeySize
 		badKept := sections[i] == &n.kept && size != keptSize
-		if badDataID || badKept {
+		badMark := sections[i] == &n.mtimeMark && size != mtimeMarkSize
+		if badDataID || badKept || badMark {
 			return fmt.Errorf("section %d of %d bytes", i, size)
 		}
 		*sections[i] = v[1+k : end : end]

@@ -57,7 +57,7 @@ func genInode(t *rapid.T) Inode {
 			if section == &n.data {
 				b = append(make([]byte, dataFixed), b[:min(len(b), inlineBytes)]...)
 			}
-			if size, fixed := map[*[]byte]int{&n.dataID: fid.KeySize, &n.kept: keptSize}[section]; fixed {
+			if size, fixed := map[*[]byte]int{&n.dataID: fid.KeySize, &n.kept: keptSize, &n.mtimeMark: mtimeMarkSize}[section]; fixed {
 				b = append(b, make([]byte, size)...)[:size]
 			}
 			if section == &n.placement {
@@ -65,6 +65,9 @@ func genInode(t *rapid.T) Inode {
 			}
 			*section = b
 		}
+	}
+	if n.SizeValid {
+		n.DropMtimeMark()
 	}
 	if n.InTrash() {
 		_, n.Trash = (&Trashed{FID: n.FID, At: Link{Dir: fid.Root, Name: n.Trash}}).Encode(env.New())
