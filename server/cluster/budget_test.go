@@ -44,8 +44,9 @@ const (
 	readThere                // open, read and close
 	unlinkHere
 	unlinkThere
-	nextDir  // makes a directory for the next files; clients learn how one is used
-	nextFile // chooses a new name
+	nextDir   // makes a directory for the next files; clients learn how one is used
+	nextFile  // chooses a new name
+	searchDir // checks the permission to search the directory here
 	syncBoth
 )
 

@@ -50,6 +50,9 @@ func (m *mountMeter) sample(b budget) tally {
 	m.settle(nextFile)
 	m.settle(b.before...)
 	m.settle(syncBoth)
+	// After a create or an unlink some kernels ask for the directory's mode again, and others keep it (fuse_dir_changed).
+	// That GETATTR comes here, so that one table holds for both kinds.
+	m.settle(searchDir)
 	requests, writes := m.requests(), m.writes()
 	m.settle(b.steps...)
 	counts := m.requests().minus(requests)

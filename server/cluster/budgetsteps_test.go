@@ -97,6 +97,8 @@ func (f *stepFile) run(s step) error {
 	case nextFile:
 		f.number++
 		return nil
+	case searchDir:
+		return unix.Access(f.mounts[0]+"/"+f.dir, unix.X_OK)
 	case syncBoth:
 		_, first := unix.Getxattr(f.mounts[0], virtual.Sync, make([]byte, 64))
 		_, second := unix.Getxattr(f.mounts[1], virtual.Sync, make([]byte, 64))
