@@ -32,6 +32,16 @@ func (s *cluster) order(name, value string) (text string) {
 	return strings.ReplaceAll(text, "\n", ", ")
 }
 
+// createAndClose makes an empty file in the root. A handle that stayed open would keep its memory, and the inode after an unlink.
+func (m *mount) createAndClose(name string) error {
+	h, err := m.Create(bg, &root, fid.Root, name, &mdc.Creation{Mode: attr.TypeFile | 0o644}, new(attr.Attr))
+	if err != nil {
+		return err
+	}
+	h.Release()
+	return nil
+}
+
 // eachName makes or removes so many files in the root, eight at a time, and waits for the disk.
 func (m *mount) eachName(prefix string, count int, create bool) {
 	var wg sync.WaitGroup
@@ -40,7 +50,7 @@ func (m *mount) eachName(prefix string, count int, create bool) {
 			for i := first; i < count; i += 8 {
 				var err error
 				if name := prefix + strconv.Itoa(i); create {
-					_, err = m.Create(bg, &root, fid.Root, name, &mdc.Creation{Mode: attr.TypeFile | 0o644}, new(attr.Attr))
+					err = m.createAndClose(name)
 				} else {
 					err = m.Unlink(bg, &root, fid.Root, name, false)
 				}
