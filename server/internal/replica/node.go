@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/raftlog"
@@ -215,10 +216,29 @@ func (n *node) takesLocked(m *pb.Message) bool {
 	switch m.GetType() {
 	case pb.MsgHeartbeat, pb.MsgHeartbeatResp:
 		return n.vetted
-	case pb.MsgAppResp: // raft would believe a follower that confirms entries of another history.
+	case pb.MsgAppResp:
+		if n.rejectsConfirmedLocked(m) {
+			return false
+		}
+		// raft would believe a follower that confirms entries of another history.
 		return n.vetted && (m.GetIndex() <= n.last || m.GetTerm() != n.term)
 	}
 	return n.vetted && !n.disk.stalled()
+}
+
+// rejectsConfirmedLocked reports whether a follower rejects an entry that it has confirmed in this term. Either the message is late, or the
+// follower has lost a part of its log, which a heartbeat will show it. Until then raft would repeat its probe without a pause.
+func (n *node) rejectsConfirmedLocked(m *pb.Message) bool {
+	if !m.GetReject() || m.GetTerm() != n.term {
+		return false
+	}
+	confirmed := false
+	n.raft.WithProgress(func(of uint64, _ raft.ProgressType, p tracker.Progress) {
+		if of == m.GetFrom() {
+			confirmed = m.GetIndex() <= p.Match
+		}
+	})
+	return confirmed
 }
 
 // receive steps raft with a peer's message.
