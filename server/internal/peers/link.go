@@ -16,6 +16,8 @@ import (
 const (
 	// lossPatience is how long a request stays after the loss of its connection. An import takes 0 to mean for ever.
 	lossPatience = 50 * time.Millisecond
+	// startPatience is how long requests wait for the first connection to a start of an MDT, from the time that the start is known.
+	startPatience = 2 * time.Second
 	// watchPause is the time before a Watcher that has returned is called for the same connection.
 	watchPause = 500 * time.Millisecond
 	// pieceMax is the most of a message that one frame carries, and messageMax bounds the whole.
@@ -34,6 +36,9 @@ type link struct {
 	// current lasts until the next connect.
 	current context.Context    // guarded by mu
 	replace context.CancelFunc // guarded by mu
+	// instance is the MDT's newest start. Requests wait for a connection to that start until awaitedUntil.
+	instance     uint64    // guarded by mu
+	awaitedUntil time.Time // guarded by mu
 }
 
 func (s *Set) newLink(t *wirepb.Target) (l *link, err error) {
@@ -68,6 +73,30 @@ func (l *link) connected(*wirepb.ConnectReply) {
 	defer l.mu.Unlock()
 	l.replace()
 	l.current, l.replace = context.WithCancel(l.life)
+}
+
+// expect takes the instance that the configuration names.
+func (l *link) expect(instance uint64) {
+	l.mu.Lock()
+	if instance != l.instance {
+		l.instance = instance
+		l.awaitedUntil = time.Now().Add(startPatience)
+	}
+	l.mu.Unlock()
+	l.imp.NewInstance(instance)
+}
+
+// awaitStart reports whether the link is connected. It waits only for an MDT whose start has just become known.
+func (l *link) awaitStart(ctx context.Context) bool {
+	l.mu.Lock()
+	until := l.awaitedUntil
+	l.mu.Unlock()
+	if !time.Now().Before(until) {
+		return l.imp.State() == rpc.StateFull
+	}
+	ctx, cancel := context.WithDeadline(ctx, until)
+	defer cancel()
+	return l.imp.Connect(ctx) == nil
 }
 
 func (l *link) watch(w Watcher) {

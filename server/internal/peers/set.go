@@ -152,7 +152,7 @@ func (s *Set) followLocked(c *wirepb.Config, t *wirepb.Target) {
 	}
 	l.imp.SetReplicasOf(c, t)
 	l.imp.SetAddresses(s.o.Addresses(t))
-	l.imp.NewInstance(t.Instance)
+	l.expect(t.Instance)
 	l.imp.Start()
 }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/rules/placement"
 )
@@ -83,8 +82,8 @@ func (s *Set) call(ctx context.Context, mdt uint32, verb string, request []byte)
 		return nil, status.Errorf(status.NoDevice, "the file system has no %s", s.Name(mdt))
 	}
 	l := s.linkTo(mdt)
-	if l == nil || l.imp.State() != rpc.StateFull {
-		return nil, s.absent(mdt)
+	if l == nil || !l.awaitStart(ctx) {
+		return nil, cmp.Or(ctx.Err(), s.absent(mdt))
 	}
 	kind, reply, err := l.exchange(ctx, s.lastCall.Add(1), verb, request)
 	switch {
