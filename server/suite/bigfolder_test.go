@@ -225,15 +225,13 @@ func TestRemoveTreeEmptiesInOneRun(t *testing.T) {
 			stop, listed := make(chan struct{}), make(chan struct{})
 			go func() {
 				defer close(listed)
-				for {
+				for round == 1 {
 					select {
 					case <-stop:
 						return
 					default:
 					}
-					if round == 1 {
-						_, _ = output("", "find", tree) // ENOENT on the way is right
-					}
+					_, _ = output("", "find", tree) // ENOENT on the way is right
 				}
 			}()
 			run(t, "", "rm", "-rf", tree)
