@@ -45,7 +45,10 @@ func TestManyJobsAndClients(t *testing.T) {
 	t.Parallel()
 	m := &mounts{cluster: newCluster(t, layoutProcesses, clusterOptions{insecure: true})}
 	mds := m.mdsNode(t)
-	resident := func() int64 { return only(mds).resident(t) >> 20 }
+	resident := func() int64 {
+		m.mustLctl(t, []string{mds.name}, "set_param", "process.collect=1") // A busy process may have 64 MiB of garbage alone.
+		return only(mds).resident(t) >> 20
+	}
 	odd := []string{"a\nb", `a"b`, "a: b", "größe", "\xff", `"\xff"`, "(other)", `"(other)"`, strings.Repeat("k", 1024)}
 	visit(t, mds, 0, odd)
 	clients, lines, before := size(50, 10_000), strings.Count(mds.scrape(t), "\n"), resident()
