@@ -2,7 +2,6 @@ package target
 
 import (
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/strakefs/strake/fs/auth"
@@ -60,36 +59,10 @@ func groupOf(r *wirepb.ConnectRequest) uint32 {
 	return r.Group
 }
 
-// predecessorLocked finds the dead export that a new mount takes the place of: the same mount point of the same host and node,
-// without a connection. Its process has died, and nothing is gained by waiting for it.
-// Precondition: t.mu is held.
-func (t *Target) predecessorLocked(id rpc.Identity, r *wirepb.ConnectRequest) *Export {
-	if r.Kind != rpc.KindClient {
-		return nil
-	}
-	for x := range t.exports.all() {
-		if x.Kind == rpc.KindClient && x.ownedBy(id) && x.namedBy(r.Peer) && x.aloneFor() > 0 {
-			return x
-		}
-	}
-	return nil
-}
-
 // ownedBy reports whether a peer is of the export's node. A replica's process reaches a target by pipe while it runs the target itself, and with
 // the home certificate otherwise.
 func (x *Export) ownedBy(id rpc.Identity) bool {
 	return x.Node == id.ID || x.Node == 0 && id.ID == auth.HomeID || x.Node == auth.HomeID && id.Proof == rpc.InProcess
-}
-
-// namedBy reports whether the export's client called itself as peer does, but for the process id.
-func (x *Export) namedBy(peer []byte) bool {
-	words := string(peer)
-	i := strings.LastIndex(words, " (pid ")
-	if i < 0 {
-		return false
-	}
-	words = words[:i]
-	return words != "" && strings.HasPrefix(x.Peer, words+" (pid ")
 }
 
 // Evict ends an export against its client's will: its connections are cut, what runs of it is waited for, and the handler

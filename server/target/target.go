@@ -258,7 +258,7 @@ func (t *Target) Connect(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectR
 		return t.joinBulk(conn, r)
 	}
 	for {
-		x, recovered, err := t.exportFor(conn, r)
+		x, recovered, err := t.exportFor(ctx, conn, r)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -356,8 +356,8 @@ func (t *Target) foreign(conn *rpc.Conn, x *Export) error {
 }
 
 // exportFor finds or makes the export of a client; recovered says that it was there before.
-func (t *Target) exportFor(conn *rpc.Conn, r *wirepb.ConnectRequest) (x *Export, recovered bool, err error) {
-	for {
+func (t *Target) exportFor(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest) (x *Export, recovered bool, err error) {
+	for hasProbed := false; ; {
 		t.mu.Lock()
 		if x := t.exports.get([16]byte(r.Uuid)); x != nil {
 			t.mu.Unlock()
@@ -369,7 +369,14 @@ func (t *Target) exportFor(conn *rpc.Conn, r *wirepb.ConnectRequest) (x *Export,
 			}
 			return x, true, nil
 		}
-		if dead := t.predecessorLocked(conn.Identity(), r); dead != nil {
+		dead, connected := t.namesakesLocked(conn.Identity(), r)
+		if len(connected) > 0 && !hasProbed {
+			t.mu.Unlock()
+			probe(ctx, connected)
+			hasProbed = true
+			continue
+		}
+		if dead != nil {
 			t.mu.Unlock()
 			if t.end(dead, true, "evicted: its successor has connected: "+string(trim(r.Peer))) {
 				t.stats.evicted.Inc()
