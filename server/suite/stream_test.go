@@ -21,8 +21,9 @@ const streamBytes = 4 << 20
 func smallStreams(t *testing.T, f func(t *testing.T, roots []string, ours bool)) {
 	coherent(t, func(t *testing.T, m *mounts) {
 		if !m.plain {
-			m.set(t, "client", "llite.*.write_cache_max_mb=2")
-			defer m.set(t, "client", "llite.*.write_cache_max_mb=64")
+			first := m.client(t, 0).name
+			m.set(t, first, "llite.*.write_cache_max_mb=2")
+			defer m.set(t, first, "llite.*.write_cache_max_mb=64")
 		}
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
