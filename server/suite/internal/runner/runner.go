@@ -139,6 +139,13 @@ func (r *runner) command(ctx context.Context, j job) (*exec.Cmd, error) {
 	if j.stage == stageRace {
 		cmd.Env = append(cmd.Env, lessCollecting)
 	}
+	if j.stage == stageSoak && os.Getenv("STRAKE_SUITE_KEEP") == "" { // A failure of a long run is hard to repeat.
+		keep, err := filepath.Abs(filepath.Join(r.logDir, "kept"))
+		if err != nil {
+			return nil, err
+		}
+		cmd.Env = append(cmd.Env, "STRAKE_SUITE_KEEP="+keep)
+	}
 	return cmd, nil
 }
 
