@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -234,6 +235,7 @@ func TestKilledWriteBackMountLosesASuffix(t *testing.T) {
 	steps, empty := 0, [2]int{}
 	for kill := range size(3, 100) {
 		var running sync.WaitGroup
+		var isKilled atomic.Bool
 		writers, uuid := make([]killedWriter, 3), m.uuid(t, "mds", 0)
 		for i := range writers {
 			w := &writers[i]
@@ -242,12 +244,14 @@ func TestKilledWriteBackMountLosesASuffix(t *testing.T) {
 		}
 		for i := range writers {
 			running.Go(func() {
-				if err := writers[i].run(m.at[0], kill%2 == 1); errors.Is(err, unix.EIO) {
-					t.Error(err)
+				// The kill may cause any error. It is EIO if the kernel was copying the request to the client (fuse_dev_do_read).
+				if err := writers[i].run(m.at[0], kill%2 == 1); !isKilled.Load() {
+					t.Errorf("before the kill: %v", err)
 				}
 			})
 		}
 		time.Sleep(time.Duration(50+rnd.IntN(800)) * time.Millisecond)
+		isKilled.Store(true)
 		m.killClient(t, 0)
 		if running.Wait(); kill > 0 { // The first time the recall evicts it.
 			m.mustLctl(t, []string{"mds"}, "evict_client", "strake-MDT0000", uuid)
