@@ -1171,9 +1171,9 @@ func within(t testing.TB, limit time.Duration, what string, f func() error) {
 	}
 }
 
-// output runs a command in dir (empty: here) with a limit of ten minutes and returns its output and error.
+// output runs a command in dir (empty: here) with a limit of ten minutes, or an hour in a soak run, and returns its output and error.
 func output(dir string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), size(10*time.Minute, time.Hour))
 	defer cancel()
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = dir
