@@ -105,7 +105,9 @@ func (a attack) run(t *testing.T) {
 		}
 	})
 	s.await(a.counter, refused)
-	if log := s.node(t, "all").lastRun(); bytes.Count(log, []byte(a.line)) != 1 || bytes.Count(log, []byte("\n")) > 50 {
+	log := s.node(t, "all").lastRun()
+	lines := bytes.Count(log, []byte("\n")) - bytes.Count(log, []byte("process.collect")) // A wave may measure the server's memory.
+	if bytes.Count(log, []byte(a.line)) != 1 || lines > 50 {
 		t.Errorf("want %q once, in a short log:\n%.8000s", a.line, log)
 	}
 	var after footprint
