@@ -32,14 +32,6 @@ func set(t *testing.T, r *stats.Registry, name, value string) {
 	}
 }
 
-// told waits until the space of every OST is known.
-func (c *cluster) told() {
-	c.t.Helper()
-	eventually(c.t, "the space of every OST is known", func() bool {
-		return !slices.ContainsFunc(c.set.OSTs(), func(o *osp.OSP) bool { _, ok := o.Space(); return !ok })
-	})
-}
-
 func inPool(name string) layout.Layout {
 	l := layout.Plain(1, 0)
 	l.Components[0].Pool = name
@@ -67,7 +59,6 @@ func (c *cluster) expect(what string, tmpl layout.Layout, pool string, osts ...l
 // TestPools: files go to their pool's OSTs, as these are at the moment; a pool that is gone or empty is passed over.
 func TestPools(t *testing.T) {
 	c := newCluster(t, 4, osp.Options{})
-	c.told()
 	c.set.SetPools([]layout.Pool{{Name: "flash", OSTs: []layout.OSTIndex{1, 3, 9}}, {Name: "none-yet"}})
 	c.expect("in the pool", inPool("flash"), "flash", 1, 3)
 	c.expect("in no pool", layout.Plain(1, 0), "", 0, 1, 2, 3)
@@ -104,7 +95,6 @@ func TestPools(t *testing.T) {
 // TestSpill: a pool that is used to its threshold sends new files to its target, and that one to its own.
 func TestSpill(t *testing.T) {
 	c := newCluster(t, 3, osp.Options{})
-	c.told()
 	c.set.SetPools([]layout.Pool{
 		{Name: "flash", OSTs: []layout.OSTIndex{0}}, {Name: "disk", OSTs: []layout.OSTIndex{1}}, {Name: "tape", OSTs: []layout.OSTIndex{2}},
 	})
@@ -137,7 +127,6 @@ func TestSpill(t *testing.T) {
 // TestDegradedIsAvoided: an OST that says it is degraded gets no new files while others can take them.
 func TestDegradedIsAvoided(t *testing.T) {
 	c := newCluster(t, 3, osp.Options{})
-	c.told()
 	set(t, c.osts[1].stats, "obdfilter.strake-OST0001.degraded", "1")
 	eventually(t, "the MDT knows that OST0001 is degraded", func() bool { return c.set.OSTs()[1].State() == "degraded" })
 	c.expect("one is degraded", layout.Plain(1, 0), "", 0, 2)
@@ -164,7 +153,6 @@ func TestFilesGoRoundTheServers(t *testing.T) {
 		})
 		return settled{imp}, err
 	}})
-	c.told()
 	for i, address := range []string{"a:1", "a:2", "b:1", "b:2"} {
 		if err := c.set.SetOST(layout.OSTIndex(i), []string{address}, true); err != nil {
 			t.Fatal(err)

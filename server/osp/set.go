@@ -324,13 +324,15 @@ func (s *Set) AnyDown() bool {
 	return slices.ContainsFunc(s.list(), func(o *OSP) bool { return o.State() == "down" })
 }
 
-// Ready waits until every active OST answers and has objects, or is full; until ctx ends.
+// Ready waits until every active OST has reported its space and has objects, or is full; until ctx ends.
+// New files pass over an OST that has not reported its space yet.
 func (s *Set) Ready(ctx context.Context) error {
 	for {
 		changed := s.watch()
 		waits := ""
 		for _, o := range s.list() {
-			if c := o.candidate(); !c.Deactivated && (!c.Up || c.Ready == 0 && !c.Full) {
+			_, reported := o.Space()
+			if c := o.candidate(); !c.Deactivated && (!c.Up || !reported || c.Ready == 0 && !c.Full) {
 				waits = o.name
 			}
 		}

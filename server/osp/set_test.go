@@ -246,7 +246,7 @@ func TestEveryObjectIsGivenOnce(t *testing.T) {
 		}
 	}
 	for i, n := range perOST {
-		if n < 900 {
+		if n != 1000 {
 			t.Errorf("OST %d got %d of 3,000 objects", i, n)
 		}
 	}
