@@ -85,12 +85,16 @@ func TestCodingMakesRoom(t *testing.T) {
 	parts := c.directory("parts", codedTemplate(twoPlusOne, ends...))
 	contents := map[string][]byte{whole: c.write(whole, 100<<20)}
 	c.code(whole)
-	contents[parts+"/large"] = c.write(parts+"/large", 90<<20)
-	for i := range 6 {
+	backlogIsDone := func() bool { return c.status().Coding.WaitingFiles == 0 }
+	// These files fit as mirrors, and leave each OST more than half full even when coded. Only then are writers held
+	// back: they could fill OSTs of this size between two reports of the space.
+	for i := range 7 {
 		name := fmt.Sprint(parts, "/", i)
 		contents[name] = c.write(name, partMiB<<20)
 	}
-	c.await("the end of the backlog", func() bool { return c.status().Coding.WaitingFiles == 0 })
+	c.await("the end of the first backlog", backlogIsDone)
+	contents[parts+"/large"] = c.write(parts+"/large", 80<<20)
+	c.await("the end of the second backlog", backlogIsDone)
 
 	before := slices.Collect(new(c.layout(whole)).Objects)
 	if err := c.overwrite(0, whole, contents[whole], 0); !errors.Is(err, unix.ENOSPC) {

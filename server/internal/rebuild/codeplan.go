@@ -2,6 +2,7 @@ package rebuild
 
 import (
 	"iter"
+	"maps"
 	"slices"
 
 	"github.com/strakefs/strake/fs/layout"
@@ -153,13 +154,19 @@ func (x situation) isDue(place int) bool {
 // choice, it returns the domains of as many as it could choose, and a stripe that is left over.
 func (x situation) keptCopies(c *layout.Component, set layout.Set) (kept []layout.Copy, taken []string, leftOver *stripe) {
 	stripes := make([]stripe, set.Data)
+	unassigned := make([]int, set.Data)
+	for shard := range stripes {
+		index := set.Index(shard)
+		stripes[shard] = stripe{component: c, index: index, mirrors: c.Mirrors, copies: c.CopiesOf(index)}
+		unassigned[shard] = shard
+	}
 	byDomain := map[string]layout.Copy{}
 	load := map[string]int{}
 	for _, o := range c.Copies {
 		load[x.osts[o.OST].Domain]++
 	}
-	var assign func(shard int, seen map[string]bool) bool
-	assign = func(shard int, seen map[string]bool) bool { // This finds an augmenting path of a bipartite matching.
+	var assign func(shard int, barred map[string]bool) bool
+	assign = func(shard int, barred map[string]bool) bool { // This finds an augmenting path of a bipartite matching.
 		copies := x.sources(stripes[shard])
 		// The parity then goes to the domains that have the fewest of the mirrors, which it has to fit beside.
 		slices.SortStableFunc(copies, func(a, b layout.Copy) int {
@@ -167,23 +174,23 @@ func (x situation) keptCopies(c *layout.Component, set layout.Set) (kept []layou
 		})
 		for _, o := range copies {
 			domain := x.osts[o.OST].Domain
-			if seen[domain] || x.leaving(o) {
+			if barred[domain] || x.leaving(o) {
 				continue
 			}
-			seen[domain] = true
-			if rival, used := byDomain[domain]; !used || assign(set.Shard(rival.Index), seen) {
+			barred[domain] = true
+			if rival, used := byDomain[domain]; !used || assign(set.Shard(rival.Index), barred) {
 				byDomain[domain] = o
 				return true
 			}
 		}
 		return false
 	}
-	for shard := range stripes {
-		index := set.Index(shard)
-		stripes[shard] = stripe{component: c, index: index, mirrors: c.Mirrors, copies: c.CopiesOf(index)}
-		if !assign(shard, map[string]bool{}) {
-			leftOver = &stripes[shard]
-		}
+	// The domains that can take no parity get their copies first. An augmenting path never takes a domain's copy away.
+	for _, barred := range []map[string]bool{x.openDomains(c), {}} {
+		unassigned = slices.DeleteFunc(unassigned, func(shard int) bool { return assign(shard, maps.Clone(barred)) })
+	}
+	if len(unassigned) > 0 {
+		leftOver = &stripes[unassigned[len(unassigned)-1]]
 	}
 	kept = make([]layout.Copy, set.Data)
 	for domain, o := range byDomain {
@@ -191,6 +198,20 @@ func (x situation) keptCopies(c *layout.Component, set layout.Set) (kept []layou
 		taken = append(taken, domain)
 	}
 	return kept, taken, leftOver
+}
+
+// openDomains returns the failure domains of a component's copies that can take a new object of it.
+func (v *view) openDomains(c *layout.Component) map[string]bool {
+	open := map[string]bool{}
+	for _, o := range c.Copies {
+		open[v.osts[o.OST].Domain] = false
+	}
+	for ost, o := range v.osts {
+		if _, hasCopy := open[o.Domain]; hasCopy && o.ready && o.open && v.inPool(c, ost) {
+			open[o.Domain] = true
+		}
+	}
+	return open
 }
 
 // mayEncode reports whether each set of a component has copies to keep, and places for its parity.

@@ -93,3 +93,20 @@ func TestKeptCopiesLeaveTheEmptiestDomainToParity(t *testing.T) {
 		t.Errorf("it keeps %v in %v", kept, taken)
 	}
 }
+
+// Coding is what makes room, so no order of the copies may leave the parity to a full OST while another has room.
+func TestFullDomainsKeepTheirCopies(t *testing.T) {
+	stripes := []string{"01", "10", "02", "20", "12", "21"}
+	for osts, full := range map[string]string{"a:full b c": "0", "a b:full c:full": "12", "a:full b c:full": "02"} {
+		for _, first := range stripes {
+			for _, second := range stripes {
+				objects := first + " " + second
+				x := codedSituationOf(osts, objects)
+				eachFullOSTHasACopy := strings.Trim(full, objects) == ""
+				if got := x.mayEncode(&x.file.Layout.Components[0]); got != eachFullOSTHasACopy {
+					t.Errorf("OSTs %q, copies %q: mayEncode is %t", osts, objects, got)
+				}
+			}
+		}
+	}
+}
