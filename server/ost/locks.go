@@ -79,7 +79,7 @@ func (o *OST) newExport(x *target.Export) {
 func (o *OST) connected(x *target.Export, conn *rpc.Conn) {
 	o.mdts.join(x, conn)
 	o.limits.join(x, conn)
-	if p := peerOf(x); p.locks != nil {
+	if p := peerOf(x); p.locks != nil && conn != nil { // A test may serve an export without a connection.
 		p.locks.Connected(conn)
 	}
 }

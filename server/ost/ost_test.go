@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -229,7 +230,9 @@ func TestOrphansGoAndIDsAreNotReused(t *testing.T) {
 	}
 }
 
-func TestReadOnlyClientChangesNothing(t *testing.T) {
+func TestReadOnlyClientChangesNothing(t *testing.T) { synctest.Test(t, readOnlyClientChangesNothing) }
+
+func readOnlyClientChangesNothing(t *testing.T) {
 	n, _, _ := pair(t, ost.Options{})
 	s, reply, err := n.ost.Connect(t.Context(), nil, &wirepb.ConnectRequest{
 		Version: wire.Version, Uuid: make([]byte, 16), Kind: rpc.KindClient, ReadOnly: true,
@@ -237,6 +240,7 @@ func TestReadOnlyClientChangesNothing(t *testing.T) {
 	if err != nil || reply.Grant != 0 {
 		t.Fatalf("%v grant %d", err, reply.GetGrant())
 	}
+	time.Sleep(time.Second) // The lock server looks at this client, which has no connection.
 	c := &rpc.Call{Header: wire.Header{Op: wire.OpPunch, Generation: reply.Generation}, Session: s}
 	wantKind(t, s.Serve(env.New(), c), status.ReadOnly)
 }
