@@ -27,8 +27,8 @@ type indexDevice struct {
 	store.Device
 	inodes, steps atomic.Int64
 	damaged       atomic.Pointer[store.Table]
-	// beforeThrottle, if set, runs before each transaction of a build.
-	beforeThrottle atomic.Pointer[func()]
+	// beforeThrottle, if set, runs before each transaction of a build or of other background work, with the context of that work.
+	beforeThrottle atomic.Pointer[func(context.Context)]
 }
 
 func (d *indexDevice) Get(e *env.Env, t store.Table, key []byte) ([]byte, error) {
@@ -52,7 +52,7 @@ func (d *indexDevice) Scan(e *env.Env, t store.Table, from, to []byte, fn func(k
 
 func (d *indexDevice) Throttle(ctx context.Context, reserve bool) error {
 	if fn := d.beforeThrottle.Load(); fn != nil {
-		(*fn)()
+		(*fn)(ctx)
 	}
 	return d.Device.Throttle(ctx, reserve)
 }
@@ -239,7 +239,10 @@ func TestIndexIsBuiltAcrossChangesAndRestarts(t *testing.T) {
 	for ; !x.h.ns.Index.Complete(); starts++ {
 		ctx, stop := context.WithCancel(t.Context())
 		slices := 0
-		x.d.beforeThrottle.Store(new(func() {
+		x.d.beforeThrottle.Store(new(func(caller context.Context) {
+			if caller != ctx { // The changelog trims itself after each start.
+				return
+			}
 			slices++
 			if slices == max(5-3*starts, 2) { // The first start also empties the tables.
 				stop()
