@@ -73,7 +73,8 @@ func (mr *mirrorer) fillAll(ctx context.Context, w work, file *heal.File, transf
 // fill runs the pass of one transfer, and returns it if it has succeeded.
 func (mr *mirrorer) fill(ctx context.Context, w work, file *heal.File, t transfer) (*pass, error) {
 	c, target := file.Layout.FindCopy(t.target.Stripe)
-	sources := mr.osts.view.Load().sources(stripe{component: c, index: target.Index, copies: c.CopiesOf(target.Index)})
+	s := stripe{component: c, index: target.Index, copies: c.CopiesOf(target.Index)}
+	sources := mr.osts.view.Load().sources(s)
 	if len(sources) == 0 {
 		return nil, errors.New("no OST with a copy in sync is up")
 	}
@@ -85,6 +86,9 @@ func (mr *mirrorer) fill(ctx context.Context, w work, file *heal.File, t transfe
 	}
 	if p.lost.Load() {
 		return nil, errDamaged
+	}
+	if err := mr.copier.shareOriginals(ctx, file, s.copies); err != nil {
+		return nil, err
 	}
 	if err := p.runHistory(ctx, append(sources, *target)); err != nil {
 		return nil, err

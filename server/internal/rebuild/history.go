@@ -29,6 +29,10 @@ type historyPass struct {
 	// needsVerification says that the live bytes may differ. All blocks are then compared for a version that a member
 	// has to take from another one: a void one, or with aligning any.
 	needsVerification, aligning bool
+	// fromOriginal says that the first member is the original of the one version, and so a source although it is out of sync.
+	fromOriginal bool
+	// originals are the file's. The pass must not spoil their versions on its way to them, since it may end at any point.
+	originals []original
 	// versions has each member's, in the order of epochs.
 	versions [][]*wirepb.ObjectVersion
 }
@@ -42,8 +46,13 @@ func (cp *copier) equalizeHistory(
 		if len(epochs) == 0 || len(copies) < 2 {
 			return nil, nil
 		}
+		originals, err := cp.originals(file)
+		if err != nil {
+			return nil, err
+		}
 		p := cp.newHistoryPass(file, copies, epochs)
 		p.needsVerification = needsVerification
+		p.originals = originals
 		if err := p.run(ctx); err == nil || ctx.Err() != nil || slices.Equal(epochs, cp.epochs()) {
 			return p.pass, err
 		}
@@ -146,12 +155,19 @@ func (p *historyPass) errMalformed(member int) error {
 // rank orders the members as sources of a version. The lowest one is best.
 func (p *historyPass) rank(member, version int) int {
 	switch v := p.versions[member][version]; {
+	case p.fromOriginal && member == 0 && v.Sound:
+		return 0
 	case !inSync(p.members[member].Copy):
 		return 2
 	case !v.Sound:
 		return 1
 	}
 	return 0
+}
+
+// keepsVersions reports whether each version of a member has to stay as it is while a newer one is changed.
+func (p *historyPass) keepsVersions(m *member) bool {
+	return inSync(m.Copy) || slices.ContainsFunc(p.originals, func(o original) bool { return o.Stripe == m.Stripe })
 }
 
 // byRank returns the members, the best source of a version first.
@@ -303,7 +319,7 @@ func (x *historyRange) dropSurplus(k, source int) error {
 		for j := range surplus {
 			surplus[j] &^= x.own[source][k][j]
 		}
-		if inSync(m.Copy) || surplus == (blockSet{}) {
+		if x.keepsVersions(m) || surplus == (blockSet{}) {
 			continue
 		}
 		x.changed = true
@@ -339,7 +355,7 @@ func gather(fixes []fix, copies []blockMap) (list []blockTransfer) {
 func (x *historyRange) transfer(k int, t blockTransfer, order []int, copies []blockMap) error {
 	target := order[t.to]
 	write := x.request(wirepb.HistoryRequest_WRITE, k, &t.blocks)
-	write.KeepOlder = inSync(x.members[target].Copy)
+	write.KeepOlder = x.keepsVersions(x.members[target])
 	var data blockSet
 	for i := range historyBlocks {
 		if !t.blocks.has(i) {

@@ -42,9 +42,12 @@ type mirrorer struct {
 
 func (mr *mirrorer) tidy(ctx context.Context, w work) error {
 	if len(w.x.departures) > 0 && !w.x.file.Restored { // A drain drops a stale copy, which may be all that is left.
+		if err := mr.copier.shareOriginals(ctx, w.x.file, slices.Collect(w.x.file.Layout.Objects)); err != nil {
+			return err
+		}
 		rest := w.x.file.Layout.Clone()
 		w.x.tidy(&rest)
-		if _, err := mr.checkRemoval(ctx, w.x.file, &rest); err != nil {
+		if _, err := mr.checkStaying(ctx, w.x.file, &rest); err != nil {
 			return err
 		}
 	}
@@ -58,8 +61,17 @@ func (mr *mirrorer) tidy(ctx context.Context, w work) error {
 	return err
 }
 
-// checkRemoval is heal.Hooks.CheckRemoval. It reads every stripe that would lose a copy.
+// checkRemoval is heal.Hooks.CheckRemoval.
 func (mr *mirrorer) checkRemoval(ctx context.Context, file *heal.File, rest *layout.Layout) ([]layout.Stripe, error) {
+	verified, err := mr.checkStaying(ctx, file, rest)
+	if err != nil {
+		return nil, err
+	}
+	return verified, mr.copier.checkOriginalsStay(file, rest)
+}
+
+// checkStaying is checkRemoval for the live file. It reads every stripe that would lose a copy.
+func (mr *mirrorer) checkStaying(ctx context.Context, file *heal.File, rest *layout.Layout) ([]layout.Stripe, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(mr.ctx, cancel)()
@@ -134,6 +146,7 @@ func (mr *mirrorer) dropMissing(ctx context.Context, w work, missing missingErro
 
 // repair rewrites the blocks that the OSTs know to be damaged.
 func (mr *mirrorer) repair(ctx context.Context, w work) (failure error) {
+	failure = mr.copier.shareOriginals(ctx, w.x.file, slices.Collect(w.x.file.Layout.Objects))
 	for s := range stripesOf(&w.x.file.Layout) {
 		if len(s.component.Copies) == 0 {
 			continue
