@@ -2,6 +2,8 @@ package lockcache
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"sync"
 
 	"github.com/strakefs/strake/fs/ldlm"
@@ -130,7 +132,12 @@ func (c *Cache) Restored(own, remote ldlm.Handle, err error) {
 	if !ok || !c.ns.Drop(own) {
 		return
 	}
-	c.log.Warn("a lock could not be handed back", "resource", l.Res, "error", err)
+	level := slog.LevelWarn
+	inSnapshot := l.Res.Type == ldlm.TypeExtent && l.Res.Object().Epoch() != 0
+	if errors.Is(err, status.NotExist) || (inSnapshot && errors.Is(err, status.Stale)) { // Locks stay cached after their object or snapshot is destroyed.
+		level = slog.LevelDebug
+	}
+	c.log.Log(context.Background(), level, "a lock could not be handed back", "resource", l.Res, "error", err)
 	c.dropped(&l)
 	if holds(&l) {
 		c.others.push(&job{act: actRevoke, own: own, res: l.Res, desc: l.Desc, data: l.Data, why: WhyEvicted,
