@@ -37,13 +37,17 @@ func (m *MDC) cross(ctx context.Context, op wire.Op, body rpc.Message) (fid.FID,
 	if _, err := body.MarshalToSizedBufferVT(q.Request); err != nil {
 		return fid.FID{}, err
 	}
-	for since := time.Now(); ; {
+	var refusedSince time.Time // Before that the request may have waited for a busy MDT, which is not away.
+	for {
 		var r wirepb.CrossReply
 		refusal := first.imp.Do(ctx, &rpc.Request{Op: wire.OpCross, Body: q, Reply: &r})
 		if status.Of(refusal) != status.Again {
 			return fid.FromIno(r.Ino), refusal
 		}
-		if err := m.pause(ctx, since, "MDT", refusal); err != nil {
+		if refusedSince.IsZero() {
+			refusedSince = time.Now()
+		}
+		if err := m.pause(ctx, refusedSince, "MDT", refusal); err != nil {
 			return fid.FID{}, err
 		}
 	}

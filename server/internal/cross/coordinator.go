@@ -39,6 +39,7 @@ type Coordinator struct {
 	serial   uint64            // of the latest session; guarded by mu
 	lastHold HoldID            // guarded by mu
 	pauses   int               // guarded by mu
+	waiting  []*ticket         // in the order of arrival; guarded by mu
 	// confirmed is closed and replaced whenever decisions are confirmed. guarded by mu
 	confirmed chan struct{}
 }
@@ -50,6 +51,10 @@ type link struct {
 	published store.Transno
 	// session is nil unless the participant has recovered on a connection that still works.
 	session *session
+	// holds counts the session's holds, and beginning the admitted operations that have not asked for theirs yet.
+	holds, beginning int
+	// moved is when an operation was last admitted, or a hold or a decision has ended.
+	moved time.Time
 	// failure and since are those of Status.
 	failure error
 	since   time.Time
@@ -73,7 +78,7 @@ func NewCoordinator(table Table, starts uint64) (*Coordinator, error) {
 }
 
 // Do returns nil when an operation's decision is committed. The participants apply it afterwards, and until then keep
-// its records locked. It does not wait for an absent participant, but fails with status.Again.
+// its records locked. It waits for a busy participant. For an absent or stuck one it fails with status.Again.
 //
 // After an error the operation has no effect, unless Operation.Publish has succeeded.
 func (c *Coordinator) Do(ctx context.Context, op Operation) error {
@@ -90,8 +95,17 @@ func (c *Coordinator) prepareAndDecide(ctx context.Context, op Operation) (store
 		return 0, err
 	}
 	defer leave()
+	begun, err := c.admit(ctx, op.Parts)
+	if err != nil {
+		return 0, err
+	}
 	p := newPreparation(op.Parts, c.startHold)
 	defer p.releaseAll()
+	err = p.startMissing()
+	begun()
+	if err != nil {
+		return 0, err
+	}
 	if err := p.run(ctx); err != nil {
 		return 0, err
 	}
@@ -144,33 +158,43 @@ func (c *Coordinator) publishLocked(op Operation, change []byte, p *preparation)
 
 // startHold sends a prepare request. Its one reply goes to a channel that must have room.
 func (c *Coordinator) startHold(mdt uint32, part []byte, replies chan<- reply) (*hold, error) {
-	if mdt >= fid.MaxMDTs {
-		return nil, status.Errorf(status.Invalid, "there is no MDT %d: indexes end at %d", mdt, fid.MaxMDTs-1)
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if err := c.refusalLocked(mdt); err != nil {
+		return nil, err
+	}
 	l := &c.links[mdt]
-	s := l.session
-	if s == nil && errors.Is(l.failure, ErrDiverged) {
-		return nil, status.Errorf(status.ReadOnly, "MDT %d and MDT 0 disagree since a restore: run strake check --repair", mdt)
-	}
-	if s == nil || l.isBarred() {
-		return nil, errAbsent(mdt)
-	}
-	if c.pauses > 0 {
-		return nil, errPaused
-	}
-	if int(s.holds.Load())+len(l.decisions.Unconfirmed) >= pendingMax {
-		return nil, status.Errorf(status.Again, "MDT %d has %d unfinished operations with other MDTs", mdt, pendingMax)
+	if l.pending() >= pendingMax {
+		return nil, errCrowded(mdt, l.pending())
 	}
 	c.lastHold++
-	h := &hold{id: c.lastHold, session: s, outcome: make(chan outcome, 1)}
-	s.holds.Add(1)
-	s.requests.Go(func() {
-		defer s.holds.Add(-1)
+	h := &hold{id: c.lastHold, session: l.session, outcome: make(chan outcome, 1)}
+	l.holds++
+	l.session.requests.Go(func() {
+		defer c.endHold(mdt)
 		h.run(part, replies)
 	})
 	return h, nil
+}
+
+func (c *Coordinator) endHold(mdt uint32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.links[mdt].holds--
+	c.finishedLocked(mdt)
+}
+
+// refusalLocked says why a participant takes no operation now, however much room it has.
+func (c *Coordinator) refusalLocked(mdt uint32) error {
+	switch l := &c.links[mdt]; {
+	case l.session == nil && errors.Is(l.failure, ErrDiverged):
+		return status.Errorf(status.ReadOnly, "MDT %d and MDT 0 disagree since a restore: run strake check --repair", mdt)
+	case l.session == nil || l.isBarred():
+		return errAbsent(mdt)
+	case c.pauses > 0:
+		return errPaused
+	}
+	return nil
 }
 
 func errAbsent(mdt uint32) error {

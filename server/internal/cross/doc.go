@@ -19,6 +19,7 @@
 //
 // The coordinator prepares operations that share a record one after the other, and likewise all moves of directories.
 // Such a move also takes each participant's rename lock. The MDTs of the new ancestors are participants too.
+// While a participant has much pending work, further operations wait before they prepare anything (admit.go).
 //
 // The coordinator may cancel an operation until it publishes the decision. It releases a participant only after the reply
 // to the prepare request, since a release could overtake that request and leave its locks behind. A participant never

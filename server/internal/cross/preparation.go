@@ -85,11 +85,8 @@ func newPreparation(parts map[uint32][]byte, start holdStarter) *preparation {
 	}
 }
 
-// run returns nil when the holds of all participants are ready at once.
+// run follows startMissing, and returns nil when the holds of all participants are ready at once.
 func (p *preparation) run(ctx context.Context) error {
-	if err := p.startMissing(); err != nil {
-		return err
-	}
 	patience := firstPatience
 	var expired <-chan time.Time // It is nil while no hold is ready.
 	for len(p.records) < len(p.parts) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/store"
@@ -20,9 +19,8 @@ type session struct {
 	end context.CancelCauseFunc
 	// decided tells of a new decision. It has the capacity 1.
 	decided chan struct{}
-	// requests has the goroutines of holds, and holds counts them.
+	// requests has the goroutines of holds.
 	requests sync.WaitGroup
-	holds    atomic.Int32
 }
 
 // Serve runs one session with a participant, and returns why it has ended. The caller ends ctx when the connection
@@ -121,6 +119,7 @@ func (c *Coordinator) confirm(mdt uint32, oldest []Decision) error {
 	kept := &c.links[mdt].decisions
 	kept.Unconfirmed = slices.Delete(kept.Unconfirmed, 0, len(oldest))
 	c.links[mdt].since = time.Now()
+	c.finishedLocked(mdt)
 	close(c.confirmed)
 	c.confirmed = make(chan struct{})
 	return nil
