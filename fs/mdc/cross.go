@@ -37,17 +37,15 @@ func (m *MDC) cross(ctx context.Context, op wire.Op, body rpc.Message) (fid.FID,
 	if _, err := body.MarshalToSizedBufferVT(q.Request); err != nil {
 		return fid.FID{}, err
 	}
-	var refusedSince time.Time // Before that the request may have waited for a busy MDT, which is not away.
-	for {
+	for since := time.Now(); ; {
 		var r wirepb.CrossReply
+		sent := time.Now()
 		refusal := first.imp.Do(ctx, &rpc.Request{Op: wire.OpCross, Body: q, Reply: &r})
 		if status.Of(refusal) != status.Again {
 			return fid.FromIno(r.Ino), refusal
 		}
-		if refusedSince.IsZero() {
-			refusedSince = time.Now()
-		}
-		if err := m.pause(ctx, refusedSince, "MDT", refusal); err != nil {
+		since = since.Add(time.Since(sent)) // A request may wait long for a busy MDT, which is not away. Only the pauses count.
+		if err := m.pause(ctx, since, "MDT", refusal); err != nil {
 			return fid.FID{}, err
 		}
 	}

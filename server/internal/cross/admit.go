@@ -2,6 +2,7 @@ package cross
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 )
 
 // An operation begins only when each of its participants has room. Until then it waits, and holds nothing at any of them. A refusal
-// would make its client poll, and count the time against its limit on targets that are away.
+// would make its client poll, and count the time against the mount's I/O timeout.
 
 const (
 	// admitMax is the pending work of a participant from which operations wait. The rest up to pendingMax is for operations
@@ -21,6 +22,9 @@ const (
 	// take the request slots of their mounts, which other calls need.
 	stuckAfter = 2 * time.Second
 )
+
+// errCrowded sends an admitted operation back to wait, because a participant has reached pendingMax.
+var errCrowded = errors.New("a participant has no room")
 
 // ticket is an operation that waits for room.
 type ticket struct {
@@ -68,8 +72,8 @@ func (c *Coordinator) review(t *ticket) error {
 		if err := c.refusalLocked(mdt); err != nil {
 			return err
 		}
-		if l := &c.links[mdt]; l.load() >= admitMax && time.Since(l.moved) >= stuckAfter {
-			return errCrowded(mdt, l.load())
+		if l := &c.links[mdt]; l.load() >= admitMax && time.Since(l.lastProgress) >= stuckAfter {
+			return status.Errorf(status.Again, "MDT %d has %d unfinished operations with other MDTs", mdt, l.load())
 		}
 	}
 	return nil
@@ -89,7 +93,7 @@ func (c *Coordinator) leave(t *ticket) {
 	c.admitLocked()
 }
 
-// admitLocked admits the waiting operations that have room, in the order of their arrival. The first that stays keeps one place at
+// admitLocked admits the waiting operations that have room, in the order of their arrival. The oldest waiter reserves one place at
 // each of its participants, or operations with fewer participants could pass it for ever.
 func (c *Coordinator) admitLocked() {
 	var kept placement.MDTs
@@ -114,7 +118,7 @@ func (c *Coordinator) admitLocked() {
 		}
 		for mdt := range t.mdts.All {
 			c.links[mdt].beginning++
-			c.links[mdt].moved = time.Now()
+			c.links[mdt].lastProgress = time.Now()
 		}
 		close(t.admitted)
 	}
@@ -124,7 +128,7 @@ func (c *Coordinator) admitLocked() {
 
 // finishedLocked notes that a participant has less pending work.
 func (c *Coordinator) finishedLocked(mdt uint32) {
-	c.links[mdt].moved = time.Now()
+	c.links[mdt].lastProgress = time.Now()
 	c.admitLocked()
 }
 
@@ -133,7 +137,3 @@ func (l *link) pending() int { return l.holds + len(l.decisions.Unconfirmed) }
 
 // load is pending with the operations that are about to ask for a hold.
 func (l *link) load() int { return l.pending() + l.beginning }
-
-func errCrowded(mdt uint32, operations int) error {
-	return status.Errorf(status.Again, "MDT %d has %d unfinished operations with other MDTs", mdt, operations)
-}

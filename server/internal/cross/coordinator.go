@@ -53,8 +53,8 @@ type link struct {
 	session *session
 	// holds counts the session's holds, and beginning the admitted operations that have not asked for theirs yet.
 	holds, beginning int
-	// moved is when an operation was last admitted, or a hold or a decision has ended.
-	moved time.Time
+	// lastProgress is when an operation was last admitted, or a hold or a decision has ended.
+	lastProgress time.Time
 	// failure and since are those of Status.
 	failure error
 	since   time.Time
@@ -82,19 +82,27 @@ func NewCoordinator(table Table, starts uint64) (*Coordinator, error) {
 //
 // After an error the operation has no effect, unless Operation.Publish has succeeded.
 func (c *Coordinator) Do(ctx context.Context, op Operation) error {
-	decision, err := c.prepareAndDecide(ctx, op)
+	decision, err := c.decideInTurn(ctx, op)
 	if err != nil {
 		return err
 	}
 	return c.table.Device.WaitCommitted(ctx, decision)
 }
 
-func (c *Coordinator) prepareAndDecide(ctx context.Context, op Operation) (store.Transno, error) {
+func (c *Coordinator) decideInTurn(ctx context.Context, op Operation) (store.Transno, error) {
 	leave, err := c.queue.enter(ctx, op.Keys)
 	if err != nil {
 		return 0, err
 	}
 	defer leave()
+	for {
+		if decision, err := c.prepareAndDecide(ctx, op); !errors.Is(err, errCrowded) {
+			return decision, err
+		}
+	}
+}
+
+func (c *Coordinator) prepareAndDecide(ctx context.Context, op Operation) (store.Transno, error) {
 	begun, err := c.admit(ctx, op.Parts)
 	if err != nil {
 		return 0, err
@@ -165,7 +173,7 @@ func (c *Coordinator) startHold(mdt uint32, part []byte, replies chan<- reply) (
 	}
 	l := &c.links[mdt]
 	if l.pending() >= pendingMax {
-		return nil, errCrowded(mdt, l.pending())
+		return nil, errCrowded
 	}
 	c.lastHold++
 	h := &hold{id: c.lastHold, session: l.session, outcome: make(chan outcome, 1)}
