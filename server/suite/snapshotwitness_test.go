@@ -1,6 +1,7 @@
 package suite
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -17,9 +18,11 @@ type loneCopy struct {
 	then, now []byte
 }
 
-func newLoneCopy(t *testing.T) *loneCopy {
-	c := newCluster(t, layoutProcesses, clusterOptions{osts: 2, extra: twoDomains()})
-	x := &loneCopy{cluster: c, path: filepath.Join(c.mnt, "file"), then: pattern("then", 6<<20), now: pattern("now", 3<<20)}
+// newLoneCopy puts the file on the last of so many MDTs.
+func newLoneCopy(t *testing.T, mdts int) *loneCopy {
+	c := newCluster(t, layoutProcesses, clusterOptions{osts: 2, mdts: mdts, extra: twoDomains()})
+	c.lfs(t, "mkdir", "-i", strconv.Itoa(mdts-1), filepath.Join(c.mnt, "d"))
+	x := &loneCopy{cluster: c, path: filepath.Join(c.mnt, "d/file"), then: pattern("then", 6<<20), now: pattern("now", 3<<20)}
 	c.lfs(t, "mirror", "create", "-N2", x.path)
 	f, err := os.OpenFile(x.path, os.O_WRONLY, 0)
 	must(t, err)
@@ -55,9 +58,9 @@ func (x *loneCopy) mirrorOnOST0(t *testing.T) int {
 // verifyWithoutOST0 reads the file and the snapshot from the other OSTs.
 func (x *loneCopy) verifyWithoutOST0(t *testing.T) {
 	t.Helper()
-	must(t, differ(readPastCache(t, inSnapshot(x.mnt, "without", "file")), x.then, 0)) // Without OST0000 a failing read would wait.
+	must(t, differ(readPastCache(t, inSnapshot(x.mnt, "without", "d/file")), x.then, 0)) // Without OST0000 a failing read would wait.
 	x.node(t, "oss0").terminate(t)
-	must(t, differ(readPastCache(t, inSnapshot(x.mnt, "without", "file")), x.then, 0))
+	must(t, differ(readPastCache(t, inSnapshot(x.mnt, "without", "d/file")), x.then, 0))
 	must(t, differ(readPastCache(t, x.path), x.now, 0))
 	x.node(t, "oss0").again(t)
 }
@@ -66,13 +69,19 @@ func (x *loneCopy) verifyWithoutOST0(t *testing.T) {
 // becomes of the stale copy, its bytes of the snapshot reach the others first.
 func TestStaleCopyGivesItsSnapshotAway(t *testing.T) {
 	t.Run("resynchronised", func(t *testing.T) {
-		x := newLoneCopy(t)
+		x := newLoneCopy(t, 1)
 		x.node(t, "oss0").again(t)
 		x.awaitSettled(t)
 		x.verifyWithoutOST0(t)
 	})
+	t.Run("on a further MDT", func(t *testing.T) {
+		x := newLoneCopy(t, 2)
+		x.node(t, "oss0").again(t)
+		x.lfs(t, "mirror", "resync", x.path)
+		x.verifyWithoutOST0(t)
+	})
 	t.Run("replaced", func(t *testing.T) {
-		x := newLoneCopy(t)
+		x := newLoneCopy(t, 1)
 		x.addOSS(t, 2)
 		x.mustLctl(t, []string{"mds"}, "deactivate", "-P", "strake-OST0000")
 		x.node(t, "oss0").again(t)
@@ -80,7 +89,7 @@ func TestStaleCopyGivesItsSnapshotAway(t *testing.T) {
 		x.verifyWithoutOST0(t)
 	})
 	t.Run("deleted", func(t *testing.T) {
-		x := newLoneCopy(t)
+		x := newLoneCopy(t, 1)
 		remove := []string{x.toolBinary(t), "lfs", "mirror", "delete", "--mirror-id", strconv.Itoa(x.mirrorOnOST0(t)), x.path}
 		if out, err := output("", remove...); err == nil || !strings.Contains(out, `snapshot "without"`) {
 			t.Errorf("deleting the mirror that alone has a snapshot: %v: %s", err, out)
@@ -90,4 +99,27 @@ func TestStaleCopyGivesItsSnapshotAway(t *testing.T) {
 		run(t, "", remove...)
 		x.verifyWithoutOST0(t)
 	})
+}
+
+// TestMovedCopyGivesItsSnapshotAway: the only copy that has a snapshot's bytes is drained to another OST before it goes stale.
+func TestMovedCopyGivesItsSnapshotAway(t *testing.T) {
+	c := newCluster(t, layoutProcesses, clusterOptions{osts: 2, extra: twoDomains()})
+	path, then := filepath.Join(c.mnt, "file"), pattern("then", 2<<20)
+	c.lfs(t, "mirror", "create", "-N2", path)
+	c.addOSS(t, 2)
+	must(t, os.Remove(filepath.Join(c.mnt, "on2"))) // Its two copies would keep the drain from ending.
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	must(t, err)
+	_, err = f.Write(then)
+	must(t, errors.Join(err, f.Sync()))
+	c.node(t, "oss1").signal(t, syscall.SIGSTOP)
+	c.makeSnapshot(t, "without")
+	c.atMDS(t, 0, "is drained", "drain", "OST0000", "--mount", c.mnt)
+	c.node(t, "oss-new2").kill(t)
+	c.node(t, "oss1").signal(t, syscall.SIGCONT)
+	_, err = f.WriteAt(pattern("now", 1<<20), 0)
+	must(t, errors.Join(err, f.Sync(), f.Close()))
+	c.node(t, "oss-new2").again(t)
+	c.awaitSettled(t)
+	must(t, differ(readPastCache(t, inSnapshot(c.mnt, "without", "file")), then, 0))
 }

@@ -39,18 +39,15 @@ func (g *Files) EpochsRead(f fid.FID, object layout.Stripe) (epochs []fid.Epoch,
 	return epochs, nil
 }
 
-// Original is mdd.Original.
-type Original = mdd.Original
-
-// Originals returns those of a file, the newest snapshot first.
-func (g *Files) Originals(f fid.FID) ([]Original, error) {
+// Witnesses lists the witnesses among the copies of a file, the newest snapshot first.
+func (g *Files) Witnesses(f fid.FID) ([]mdd.Witness, error) {
 	o := g.ops.Own()
 	defer o.End()
 	var n record.Inode
 	if _, err := readInode(&o.Txn, f, &n); err != nil {
 		return nil, err
 	}
-	return o.Txn.Retention.Originals(g.ops.NS.Snapshots.List(), &n)
+	return o.Txn.Retention.Witnesses(g.ops.NS.Snapshots.List(), &n)
 }
 
 // endsBefore reports whether a file of a size, which is extent.EOF if unknown, has no byte in an object of the layout l.

@@ -10,15 +10,20 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// Original is the only copy of a stripe that has taken part in a snapshot, because the OSTs of the others were absent. Its bytes of
-// the snapshot are right, also after the copy has gone out of sync.
-type Original struct {
+// Witness is a copy that has been in sync at the cut of a snapshot or later, and whose OST was not absent from that cut. Its
+// version in the snapshot stays right when the copy goes out of sync, unless its OST calls that version void.
+type Witness struct {
 	layout.Stripe
 	Snapshot *history.Snapshot
 }
 
-// Originals returns those of the file or keeper n, the newest snapshot first. Their objects may have left the layout since.
-func (r *Retention) Originals(list *history.List, n *record.Inode) (originals []Original, err error) {
+// Witnesses returns the witnesses among the copies of the file or keeper n, the newest snapshot first. It looks only at snapshots that
+// were made without one of the OSTs that the file had: in the others every copy in sync had the version from the start.
+func (r *Retention) Witnesses(list *history.List, n *record.Inode) (witnesses []Witness, err error) {
+	var now layout.Layout
+	if err := n.DecodeLayout(&now); err != nil {
+		return nil, err
+	}
 	for _, s := range slices.Backward(list.All) {
 		if len(s.Missed) == 0 {
 			continue
@@ -33,30 +38,29 @@ func (r *Retention) Originals(list *history.List, n *record.Inode) (originals []
 		if err != nil {
 			return nil, err
 		}
-		if r.past.DecodeLayout(&r.layout) != nil {
-			continue
-		}
-		for i := range r.layout.Components {
-			c := &r.layout.Components[i]
-			for index := range c.Stripes {
-				if object, found := originalAmong(c.CopiesOf(layout.StripeIndex(index)), s); found {
-					originals = append(originals, Original{Stripe: object, Snapshot: s})
-				}
-			}
+		if r.past.DecodeLayout(&r.layout) == nil {
+			witnesses = append(witnesses, witnessesOf(s, &r.layout, &now)...)
 		}
 	}
-	return originals, nil
+	return witnesses, nil
 }
 
-// originalAmong returns the original among the copies that a stripe had in a snapshot. There is none if two copies were being
-// written on OSTs that took part: the alignment may have given either one the bytes of the other.
-func originalAmong(copies []layout.Copy, s *history.Snapshot) (layout.Stripe, bool) {
-	present := slices.DeleteFunc(slices.Clone(copies), func(c layout.Copy) bool {
+// witnessesOf is Witnesses for one snapshot, given the file's layout at its cut and the present one.
+func witnessesOf(s *history.Snapshot, then, now *layout.Layout) (witnesses []Witness) {
+	wasAbsent := func(c layout.Copy) bool {
 		_, missed := s.Missed[c.OST]
-		return missed || c.State == layout.Failed || c.State == layout.Stale
-	})
-	if len(copies) < 2 || len(present) != 1 || present[0].State != layout.InSync {
-		return layout.Stripe{}, false
+		return missed
 	}
-	return present[0].Stripe, true
+	if !slices.ContainsFunc(slices.Collect(then.Objects), wasAbsent) {
+		return nil
+	}
+	for c := range now.Objects {
+		_, atCut := then.FindCopy(c.Stripe)
+		inSyncAtCut := atCut != nil && atCut.State == layout.InSync
+		inSyncLater := c.Since > then.Gen // Only a copy in sync gets a new Since.
+		if !wasAbsent(c) && (inSyncAtCut || inSyncLater) {
+			witnesses = append(witnesses, Witness{Stripe: c.Stripe, Snapshot: s})
+		}
+	}
+	return witnesses
 }

@@ -1,38 +1,50 @@
 package mdd
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/server/internal/history"
 )
 
-func TestOriginalIsTheOnlyCopyThatTookPart(t *testing.T) {
-	const inSync, none = layout.InSync, -1
-	s := &history.Snapshot{Missed: map[layout.OSTIndex]uint64{0: 7}}
+func TestWitnessesHaveBeenInSyncSinceTheCut(t *testing.T) {
+	const genAtCut = 5
+	on := func(ost layout.OSTIndex, state layout.CopyState, since uint32) layout.Copy {
+		return layout.Copy{Stripe: layout.Stripe{OST: ost}, State: state, Since: since}
+	}
+	layoutOf := func(copies []layout.Copy) *layout.Layout {
+		c := layout.Component{Stripes: []layout.Stripe{copies[0].Stripe}, Mirrors: layout.NewMirrors(2), Copies: copies}
+		return &layout.Layout{Gen: genAtCut, Components: []layout.Component{c}}
+	}
+	absent := on(0, layout.InSync, 0)
+	s := &history.Snapshot{Missed: map[layout.OSTIndex]uint64{absent.OST: 7}}
 	for name, row := range map[string]struct {
-		// states are those of the copies on OST 0, OST 1 and so on.
-		states []layout.CopyState
-		want   int
+		then, now []layout.Copy
+		want      []layout.OSTIndex
 	}{
-		"the other copy was absent":     {[]layout.CopyState{inSync, inSync}, 1},
-		"a third copy was stale":        {[]layout.CopyState{inSync, layout.Stale, inSync}, 2},
-		"a third copy had failed":       {[]layout.CopyState{inSync, inSync, layout.Failed}, 1},
-		"two copies took part":          {[]layout.CopyState{inSync, inSync, inSync}, none},
-		"a third copy was being filled": {[]layout.CopyState{inSync, inSync, layout.Syncing}, none},
-		"the present copy was stale":    {[]layout.CopyState{inSync, layout.Stale}, none},
-		"the present copy was syncing":  {[]layout.CopyState{inSync, layout.Syncing}, none},
+		"stale since the cut": {
+			[]layout.Copy{absent, on(1, layout.InSync, 0)}, []layout.Copy{absent, on(1, layout.Stale, 0)}, []layout.OSTIndex{1},
+		},
+		"stale at the cut": {
+			[]layout.Copy{absent, on(1, layout.Stale, genAtCut)}, []layout.Copy{absent, on(1, layout.Syncing, genAtCut)}, nil,
+		},
+		"moved, and then stale": {
+			[]layout.Copy{absent, on(1, layout.InSync, 0)}, []layout.Copy{absent, on(2, layout.Stale, genAtCut+1)}, []layout.OSTIndex{2},
+		},
+		"new, and never in sync": {
+			[]layout.Copy{absent, on(1, layout.InSync, 0)}, []layout.Copy{absent, on(2, layout.Syncing, 0)}, nil,
+		},
+		"no copy was absent": {
+			[]layout.Copy{on(1, layout.InSync, 0), on(2, layout.InSync, 0)}, []layout.Copy{on(1, layout.InSync, 0), on(2, layout.Stale, 0)}, nil,
+		},
 	} {
-		var copies []layout.Copy
-		for ost, state := range row.states {
-			copies = append(copies, layout.Copy{Stripe: layout.Stripe{OST: layout.OSTIndex(ost)}, State: state})
+		var got []layout.OSTIndex
+		for _, w := range witnessesOf(s, layoutOf(row.then), layoutOf(row.now)) {
+			got = append(got, w.OST)
 		}
-		got := none
-		if object, found := originalAmong(copies, s); found {
-			got = int(object.OST)
-		}
-		if got != row.want {
-			t.Errorf("%s: the original is on OST %d, want %d", name, got, row.want)
+		if !slices.Equal(got, row.want) {
+			t.Errorf("%s: the witnesses are on the OSTs %v, want %v", name, got, row.want)
 		}
 	}
 }

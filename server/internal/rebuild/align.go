@@ -148,6 +148,9 @@ func (mr *mirrorer) align(ctx context.Context, w work) error {
 	if !thorough && (situation{view: mr.osts.view.Load(), file: now}.needsVerification() || now.Nlink == 0) {
 		return errChanged
 	}
+	if err := mr.copier.checkWitnessesAligned(now, cut.Epoch); err != nil {
+		return err
+	}
 	cut.noteUnsure(now)
 	return nil
 }

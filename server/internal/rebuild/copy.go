@@ -87,8 +87,14 @@ func (mr *mirrorer) fill(ctx context.Context, w work, file *heal.File, t transfe
 	if p.lost.Load() {
 		return nil, errDamaged
 	}
-	if err := mr.copier.shareOriginals(ctx, file, s.copies); err != nil {
+	v := mr.osts.view.Load() // A copy that has returned meanwhile may be the only one with a version.
+	if err := mr.copier.restoreVersions(ctx, file, v, func(w witness) bool { return slices.Contains(s.copies, w.Copy) }); err != nil {
 		return nil, err
+	}
+	for _, returned := range v.sources(s) {
+		if !slices.Contains(sources, returned) {
+			sources = append(sources, returned)
+		}
 	}
 	if err := p.runHistory(ctx, append(sources, *target)); err != nil {
 		return nil, err

@@ -29,10 +29,9 @@ type historyPass struct {
 	// needsVerification says that the live bytes may differ. All blocks are then compared for a version that a member
 	// has to take from another one: a void one, or with aligning any.
 	needsVerification, aligning bool
-	// fromOriginal says that the first member is the original of the one version, and so a source although it is out of sync.
-	fromOriginal bool
-	// originals are the file's. The pass must not spoil their versions on its way to them, since it may end at any point.
-	originals []original
+	// fromWitness says that the pass has one epoch, and takes that version from its first member, which is a witness of it.
+	fromWitness bool
+	witnesses   []witness
 	// versions has each member's, in the order of epochs.
 	versions [][]*wirepb.ObjectVersion
 }
@@ -46,13 +45,13 @@ func (cp *copier) equalizeHistory(
 		if len(epochs) == 0 || len(copies) < 2 {
 			return nil, nil
 		}
-		originals, err := cp.originals(file)
+		witnesses, err := cp.witnesses(file)
 		if err != nil {
 			return nil, err
 		}
 		p := cp.newHistoryPass(file, copies, epochs)
 		p.needsVerification = needsVerification
-		p.originals = originals
+		p.witnesses = witnesses
 		if err := p.run(ctx); err == nil || ctx.Err() != nil || slices.Equal(epochs, cp.epochs()) {
 			return p.pass, err
 		}
@@ -155,7 +154,7 @@ func (p *historyPass) errMalformed(member int) error {
 // rank orders the members as sources of a version. The lowest one is best.
 func (p *historyPass) rank(member, version int) int {
 	switch v := p.versions[member][version]; {
-	case p.fromOriginal && member == 0 && v.Sound:
+	case p.fromWitness && member == 0 && v.Sound:
 		return 0
 	case !inSync(p.members[member].Copy):
 		return 2
@@ -165,9 +164,11 @@ func (p *historyPass) rank(member, version int) int {
 	return 0
 }
 
-// keepsVersions reports whether each version of a member has to stay as it is while a newer one is changed.
-func (p *historyPass) keepsVersions(m *member) bool {
-	return inSync(m.Copy) || slices.ContainsFunc(p.originals, func(o original) bool { return o.Stripe == m.Stripe })
+// isTrusted reports whether anybody relies on a member's version while that is not void: a reader, or restoreVersion.
+func (p *historyPass) isTrusted(m *member, epoch uint32) bool {
+	return inSync(m.Copy) || slices.ContainsFunc(p.witnesses, func(w witness) bool {
+		return w.Stripe == m.Stripe && w.epoch == fid.Epoch(epoch)
+	})
 }
 
 // byRank returns the members, the best source of a version first.
@@ -181,7 +182,8 @@ func (p *historyPass) byRank(version int) []int {
 }
 
 // setVersions gives each member the sizes and times of the best source. A copy in sync serves reads, so its void version
-// stays so until the blocks are equal too, which final says. A syncing copy serves nobody, and is marked sound at once.
+// stays so until the blocks are equal too, which final says. A syncing copy serves nobody, and is marked sound at once. As a
+// witness it is void meanwhile, because writing a newer version changes the older ones that share its blocks.
 func (p *historyPass) setVersions(r *heldRange, final bool) error {
 	for i, m := range p.members {
 		q := &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_SET, Epochs: p.epochs}
@@ -193,7 +195,7 @@ func (p *historyPass) setVersions(r *heldRange, final bool) error {
 			if behind || differs {
 				q.Versions = append(q.Versions, &wirepb.ObjectVersion{
 					Epoch: want.Epoch, Size: want.Size, Blocks: want.Blocks, MtimeSec: want.MtimeSec, MtimeNsec: want.MtimeNsec,
-					Sound: want.Sound && (final || !behind || !inSync(m.Copy)),
+					Sound: want.Sound && (final || !behind || !p.isTrusted(m, want.Epoch)),
 				})
 			}
 		}
@@ -319,7 +321,7 @@ func (x *historyRange) dropSurplus(k, source int) error {
 		for j := range surplus {
 			surplus[j] &^= x.own[source][k][j]
 		}
-		if x.keepsVersions(m) || surplus == (blockSet{}) {
+		if inSync(m.Copy) || surplus == (blockSet{}) {
 			continue
 		}
 		x.changed = true
@@ -355,7 +357,7 @@ func gather(fixes []fix, copies []blockMap) (list []blockTransfer) {
 func (x *historyRange) transfer(k int, t blockTransfer, order []int, copies []blockMap) error {
 	target := order[t.to]
 	write := x.request(wirepb.HistoryRequest_WRITE, k, &t.blocks)
-	write.KeepOlder = x.keepsVersions(x.members[target])
+	write.KeepOlder = inSync(x.members[target].Copy)
 	var data blockSet
 	for i := range historyBlocks {
 		if !t.blocks.has(i) {

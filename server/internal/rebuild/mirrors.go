@@ -41,13 +41,8 @@ type mirrorer struct {
 }
 
 func (mr *mirrorer) tidy(ctx context.Context, w work) error {
-	if len(w.x.departures) > 0 && !w.x.file.Restored { // A drain drops a stale copy, which may be all that is left.
-		if err := mr.copier.shareOriginals(ctx, w.x.file, slices.Collect(w.x.file.Layout.Objects)); err != nil {
-			return err
-		}
-		rest := w.x.file.Layout.Clone()
-		w.x.tidy(&rest)
-		if _, err := mr.checkStaying(ctx, w.x.file, &rest); err != nil {
+	if !w.x.file.Restored {
+		if err := mr.prepareTidy(ctx, w); err != nil {
 			return err
 		}
 	}
@@ -61,13 +56,25 @@ func (mr *mirrorer) tidy(ctx context.Context, w work) error {
 	return err
 }
 
+// prepareTidy sees that the step tidy drops nothing that the other copies lack.
+func (mr *mirrorer) prepareTidy(ctx context.Context, w work) error {
+	rest := w.x.file.Layout.Clone()
+	w.x.tidy(&rest)
+	leaves := leavesFor(&rest)
+	err := mr.copier.restoreVersions(ctx, w.x.file, w.view(), func(w witness) bool { return leaves(w.Copy) })
+	if err == nil && len(w.x.departures) > 0 { // A drain drops a stale copy, which may be all that is left.
+		_, err = mr.checkStaying(ctx, w.x.file, &rest)
+	}
+	return err
+}
+
 // checkRemoval is heal.Hooks.CheckRemoval.
 func (mr *mirrorer) checkRemoval(ctx context.Context, file *heal.File, rest *layout.Layout) ([]layout.Stripe, error) {
 	verified, err := mr.checkStaying(ctx, file, rest)
 	if err != nil {
 		return nil, err
 	}
-	return verified, mr.copier.checkOriginalsStay(file, rest)
+	return verified, mr.copier.checkVersionsStay(file, rest)
 }
 
 // checkStaying is checkRemoval for the live file. It reads every stripe that would lose a copy.
@@ -146,7 +153,7 @@ func (mr *mirrorer) dropMissing(ctx context.Context, w work, missing missingErro
 
 // repair rewrites the blocks that the OSTs know to be damaged.
 func (mr *mirrorer) repair(ctx context.Context, w work) (failure error) {
-	failure = mr.copier.shareOriginals(ctx, w.x.file, slices.Collect(w.x.file.Layout.Objects))
+	failure = mr.copier.restoreVersions(ctx, w.x.file, w.x.view, func(witness) bool { return true })
 	for s := range stripesOf(&w.x.file.Layout) {
 		if len(s.component.Copies) == 0 {
 			continue

@@ -12,31 +12,30 @@ import (
 	"github.com/strakefs/strake/server/internal/heal"
 )
 
-// A snapshot that is made while OSTs are absent may have a stripe on one copy only: the original (heal.Original). The others
-// are repaired when their OSTs return. If the original goes out of sync before that, no copy in sync has the version. So it is
-// taken from the original before that is overwritten or dropped.
+// A copy whose OST was absent from a cut may be void in that snapshot until it is repaired from the others. If those go out of sync
+// first, no copy in sync has the version. So the healer takes it from a witness (mdd.Witness) before it overwrites or drops that copy.
 
-// original is a heal.Original that its stripe still has.
-type original struct {
+// witness is a copy of a mirrored stripe whose version in one snapshot is right or void.
+type witness struct {
 	layout.Copy
 	stripe   stripe
 	epoch    fid.Epoch
 	snapshot string
 }
 
-// originals returns those of a file, the newest snapshot first.
-func (cp *copier) originals(file *heal.File) (list []original, err error) {
+// witnesses lists the witnesses among the copies of a file, the newest snapshot first.
+func (cp *copier) witnesses(file *heal.File) (list []witness, err error) {
 	if len(cp.epochs()) == 0 {
 		return nil, nil
 	}
-	all, err := cp.files.Originals(file.FID)
+	all, err := cp.files.Witnesses(file.FID)
 	if err != nil {
 		return nil, err
 	}
-	for _, o := range all {
-		if c, object := file.Layout.FindCopy(o.Stripe); object != nil && !c.Coded() {
+	for _, w := range all {
+		if c, object := file.Layout.FindCopy(w.Stripe); object != nil && !c.Coded() {
 			s := stripe{component: c, index: object.Index, copies: c.CopiesOf(object.Index)}
-			list = append(list, original{Copy: *object, stripe: s, epoch: o.Snapshot.Epoch, snapshot: o.Snapshot.Name})
+			list = append(list, witness{Copy: *object, stripe: s, epoch: w.Snapshot.Epoch, snapshot: w.Snapshot.Name})
 		}
 	}
 	return list, nil
@@ -44,92 +43,112 @@ func (cp *copier) originals(file *heal.File) (list []original, err error) {
 
 // hasVersion reports whether one of some copies has a version that is not void.
 func (cp *copier) hasVersion(file *heal.File, copies []layout.Copy, epoch fid.Epoch) (bool, error) {
-	if len(copies) == 0 {
-		return false, nil
-	}
-	p := cp.newHistoryPass(file, copies, []fid.Epoch{epoch})
-	if _, err := p.describe(nil); err != nil {
-		return false, err
-	}
-	for _, versions := range p.versions {
-		if versions[0].Sound {
+	for _, c := range copies {
+		p := cp.newHistoryPass(file, []layout.Copy{c}, []fid.Epoch{epoch})
+		_, err := p.describe(nil)
+		_, missing := errors.AsType[missingError](err)
+		switch {
+		case missing, errors.Is(err, status.IO): // A lost or damaged object must not keep itself from being replaced.
+		case err != nil:
+			return false, err
+		case p.versions[0][0].Sound:
 			return true, nil
 		}
 	}
 	return false, nil
 }
 
-// shareOriginals gives the copies in sync the versions that they lack, from the originals among some copies that are out of sync.
-// It leaves out those whose OSTs are down.
-func (cp *copier) shareOriginals(ctx context.Context, file *heal.File, among []layout.Copy) error {
-	originals, err := cp.originals(file)
+// restoreVersions gives the copies in sync the versions that they all lack, from the witnesses that pick accepts. It cannot ask
+// witnesses whose OSTs are down.
+func (cp *copier) restoreVersions(ctx context.Context, file *heal.File, v *view, pick func(witness) bool) error {
+	witnesses, err := cp.witnesses(file)
 	if err != nil {
 		return err
 	}
-	for _, o := range originals {
-		if inSync(o.Copy) || !slices.Contains(among, o.Copy) {
+	for _, w := range witnesses {
+		if !pick(w) {
 			continue
 		}
-		if err := cp.share(ctx, file, o); err != nil {
+		if err := cp.restoreVersion(ctx, file, v, w); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// share is shareOriginals for one.
-func (cp *copier) share(ctx context.Context, file *heal.File, o original) error {
-	v := cp.osts.view.Load()
-	ost, sources := v.osts[o.OST], v.sources(o.stripe)
-	if len(sources) == 0 || (!ost.ready && !ost.expected) {
+// restoreVersion is restoreVersions for one witness.
+func (cp *copier) restoreVersion(ctx context.Context, file *heal.File, v *view, w witness) error {
+	ost, sources := v.osts[w.OST], v.sources(w.stripe)
+	isDown := !ost.ready && !ost.expected
+	if isDown || len(sources) == 0 || slices.Contains(sources, w.Copy) {
 		return nil
 	}
-	if shared, err := cp.hasVersion(file, sources, o.epoch); shared || err != nil {
+	if has, err := cp.hasVersion(file, sources, w.epoch); has || err != nil {
 		return err
 	}
 	if ost.expected {
-		return fmt.Errorf("%s has the only copy of the snapshot %q, and is still starting", cp.osts.link(o.OST).Name(), o.snapshot)
+		return fmt.Errorf("%s may have the only copy of the snapshot %q, and is still starting", cp.osts.link(w.OST).Name(), w.snapshot)
 	}
-	sound, err := cp.hasVersion(file, []layout.Copy{o.Copy}, o.epoch)
-	if errors.Is(err, status.IO) { // The object is damaged or outdated. That must not keep it from being replaced.
-		return nil
-	}
-	if !sound || err != nil {
+	if has, err := cp.hasVersion(file, []layout.Copy{w.Copy}, w.epoch); !has || err != nil {
 		return err
 	}
-	p := cp.newHistoryPass(file, append([]layout.Copy{o.Copy}, sources...), []fid.Epoch{o.epoch})
+	p := cp.newHistoryPass(file, append([]layout.Copy{w.Copy}, sources...), []fid.Epoch{w.epoch})
 	p.needsVerification = true
-	p.fromOriginal = true
+	p.fromWitness = true
 	if err := p.run(ctx); err != nil {
 		return err
 	}
-	_, err = cp.confirm([]*pass{p.pass})
+	_, err := cp.confirm([]*pass{p.pass})
 	return err
 }
 
-// checkOriginalsStay refuses to leave a file with only the objects of rest, if an original would go with a version that they lack.
-func (cp *copier) checkOriginalsStay(file *heal.File, rest *layout.Layout) error {
-	originals, err := cp.originals(file)
+// leavesFor returns a function that reports whether a copy is missing from the layout rest.
+func leavesFor(rest *layout.Layout) func(layout.Copy) bool {
+	stays := map[layout.Stripe]bool{}
+	for c := range rest.Objects {
+		stays[c.Stripe] = true
+	}
+	return func(c layout.Copy) bool { return !stays[c.Stripe] }
+}
+
+// checkVersionsStay refuses to leave a file with only the objects of rest, if a witness would go with a version that they lack.
+func (cp *copier) checkVersionsStay(file *heal.File, rest *layout.Layout) error {
+	witnesses, err := cp.witnesses(file)
 	if err != nil {
 		return err
 	}
-	objects := slices.Collect(rest.Objects)
-	leaves := func(c layout.Copy) bool {
-		return !slices.ContainsFunc(objects, func(o layout.Copy) bool { return o.Stripe == c.Stripe })
-	}
-	for _, o := range originals {
-		if !leaves(o.Copy) {
+	v, leaves := cp.osts.view.Load(), leavesFor(rest)
+	for _, w := range witnesses {
+		if !leaves(w.Copy) {
 			continue
 		}
-		staying := slices.DeleteFunc(cp.osts.view.Load().sources(o.stripe), leaves)
-		shared, err := cp.hasVersion(file, staying, o.epoch)
-		if err != nil {
-			return status.Errorf(status.Busy, "the mirror may have the last copy of the snapshot %q, and is kept: %v", o.snapshot, err)
-		}
-		if !shared {
-			return status.Errorf(status.Busy, "only mirror %d has the file's bytes of the snapshot %q: start %s and run lfs mirror resync, "+
-				"or destroy the snapshot", o.Mirror, o.snapshot, cp.osts.link(o.OST).Name())
+		if err := cp.checkVersionStays(file, v, w, slices.DeleteFunc(v.sources(w.stripe), leaves)); err != nil {
+			return status.Errorf(status.Busy, "mirror %d may be alone in having the file's bytes of the snapshot %q, and is kept: %v",
+				w.Mirror, w.snapshot, err)
 		}
 	}
 	return nil
+}
+
+// checkVersionStays is checkVersionsStay for one witness. Its error says what to do.
+func (cp *copier) checkVersionStays(file *heal.File, v *view, w witness, staying []layout.Copy) error {
+	if has, err := cp.hasVersion(file, staying, w.epoch); has || err != nil {
+		return err
+	}
+	if !v.osts[w.OST].ready {
+		return fmt.Errorf("start %s and run lfs mirror resync, or destroy the snapshot", cp.osts.link(w.OST).Name())
+	}
+	if has, err := cp.hasVersion(file, []layout.Copy{w.Copy}, w.epoch); !has || err != nil {
+		return err
+	}
+	return errors.New("run lfs mirror resync first")
+}
+
+// checkWitnessesAligned ends the alignment of a file. A witness that has gone out of sync since the cut may lack what the others got.
+func (cp *copier) checkWitnessesAligned(file *heal.File, epoch fid.Epoch) error {
+	witnesses, err := cp.witnesses(file)
+	if slices.ContainsFunc(witnesses, func(w witness) bool { return w.epoch == epoch && !inSync(w.Copy) }) {
+		return errors.New("one of its copies has gone out of sync meanwhile")
+	}
+	return err
 }

@@ -180,7 +180,7 @@ func changesFor(list *history.List, q *request, mdt uint32) map[fid.Epoch]*histo
 		isKnown := own != nil && own.Is(&s)
 		switch {
 		case isKnown && own.State == history.Unlisted:
-			changes[s.Epoch] = inState(s, history.Shown)
+			changes[s.Epoch] = inState(*own, history.Shown)
 		case isKnown:
 		case s.Further.Has(mdt):
 			changes[s.Epoch] = inState(s, history.Lost)

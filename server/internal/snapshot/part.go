@@ -175,7 +175,7 @@ func (f *Follower) serveStore(ctx context.Context, s *history.Snapshot) (unsureO
 	if err := f.alignPart(&taken, cut); err != nil {
 		return nil, err
 	}
-	stored := inState(withoutOSTs(*s), history.Unlisted)
+	stored := inState(*s, history.Unlisted) // With the absent OSTs, by which the healer finds witnesses.
 	return cut.Unsure(), f.step(s.Epoch, func(p *part) error {
 		err := f.commit(func(tx *store.Tx) {
 			f.catalog.Put(tx, stored)
