@@ -74,18 +74,22 @@ func (c *Cache) Renamed(source, dest HiddenName, out *mdc.Renamed, exchange bool
 	// A lookup during the request may have given a name to another inode. That one's epoch differs, so its new name stays hidden.
 	source.inode = c.inodes.hide(source.entry).inode
 	dest.inode = c.inodes.hide(dest.entry).inode
+	// Before any inode gets its new name. Dropping that name while the kernel still has the other inode there removes the dentry, so
+	// nothing can expire it any more, and the kernel's rename then puts it back with its timeout.
 	c.kernel.expireIfLinked(source, &out.Moved)
+	c.kernel.expireIfRecalled(source.entry)
 	if exchange {
 		c.kernel.expireIfLinked(dest, &out.Target)
+		c.kernel.expireIfRecalled(dest.entry)
 		c.inodes.move(dest, out.Target.FID, source.entry)
 	} else {
 		c.Removed(dest)
 	}
 	c.inodes.move(source, out.Moved.FID, dest.entry)
 	// Recalls that begin from now on have the new names. Those that are under way might come too late for the old ones.
-	c.kernel.expire(source.entry, c.kernel.recalled.at(source.entry)...)
+	c.kernel.expireIfRecalled(source.entry)
 	if exchange {
-		c.kernel.expire(dest.entry, c.kernel.recalled.at(dest.entry)...)
+		c.kernel.expireIfRecalled(dest.entry)
 	}
 }
 
@@ -121,6 +125,9 @@ func (l *kernelLink) expireIfLinked(h HiddenName, a *attr.Attr) {
 		l.expire(h.entry, n.fid)
 	}
 }
+
+// expireIfRecalled expires a name whose recall is under way.
+func (l *kernelLink) expireIfRecalled(e name) { l.expire(e, l.recalled.at(e)...) }
 
 // expire makes the kernel look a name up again that leads to one of these inodes.
 func (l *kernelLink) expire(e name, inodes ...fid.FID) {

@@ -33,7 +33,7 @@ func TestRenameCarriesNoNameAwayFromItsRecall(t *testing.T) {
 	}{
 		"a later recall":     {1, false, []string{"reply", there.name}},
 		"hard links":         {2, false, []string{here.name, "reply", there.name}},
-		"a recall under way": {1, true, []string{here.name, "reply", here.name}},
+		"a recall under way": {1, true, []string{here.name, here.name, "reply", here.name}},
 	} {
 		c, k := newCache(), &renamingKernel{}
 		c.SetKernel(k)
@@ -56,5 +56,51 @@ func TestRenameCarriesNoNameAwayFromItsRecall(t *testing.T) {
 		if !slices.Equal(k.events, tt.want) || len(c.kernel.recalled.inodes) > 0 {
 			t.Errorf("%s: %q, want %q; still being recalled: %v", title, k.events, tt.want, c.kernel.recalled.inodes)
 		}
+	}
+}
+
+// exchangingKernel has dentries that a drop for another inode removes without expiring them. A rename then puts them back.
+type exchangingKernel struct {
+	Kernel
+	dentries map[string]fid.FID
+	expired  map[string]bool
+	// before has what runs before the next drops have their effects.
+	before []func()
+}
+
+func (k *exchangingKernel) DropEntries(f fid.FID, names []Entry, _ bool) {
+	if len(k.before) > 0 {
+		fn := k.before[0]
+		k.before = k.before[1:]
+		fn()
+	}
+	for _, e := range names {
+		k.expired[e.Name] = k.expired[e.Name] || k.dentries[e.Name] == f
+		if k.dentries[e.Name] != f {
+			delete(k.dentries, e.Name)
+		}
+	}
+}
+
+// One of two exchanged files is being recalled. A recall of the other must not get its new name while the old dentry there has a timeout.
+func TestExchangeExpiresARecalledNameBeforeAnotherInodeGetsIt(t *testing.T) {
+	c := newCache()
+	k := &exchangingKernel{dentries: map[string]fid.FID{here.name: one, there.name: two}, expired: map[string]bool{}}
+	c.SetKernel(k)
+	out := mdc.Renamed{Moved: attr.Attr{FID: one, Mode: attr.TypeFile, Nlink: 1}, Target: attr.Attr{FID: two, Mode: attr.TypeFile, Nlink: 2}}
+	for e, a := range map[name]*attr.Attr{here: &out.Moved, there: &out.Target} {
+		c.keep(&Request{at: c.changes.now()}, lookedUp(a.FID), false, e)
+		if cached, _ := c.Allow(a, e.parent, e.name); !cached {
+			t.Fatal("the kernel may not cache the name")
+		}
+	}
+	from, to := c.inodes.hide(here), c.inodes.hide(there)
+	k.before = []func(){
+		func() { c.Renamed(from, to, &out, true) },
+		func() { c.Revoke(one, Wanted, true) },
+	}
+	c.Revoke(two, Wanted, true)
+	if !k.expired[there.name] {
+		t.Errorf("the dentry of the recalled file keeps its timeout; expired are %v", k.expired)
 	}
 }
