@@ -61,6 +61,16 @@ func (c *Component) ObjectSize(s StripeIndex, fileSize uint64) uint64 {
 	return c.before(s, min(fileSize, c.Extent.End))
 }
 
+// UsedSize is ObjectSize, but 0 if no byte of the file lies in the object. Such an object has only the hole that the objects of a
+// later component begin with, so its loss costs nothing.
+// Precondition: the component is initialised.
+func (c *Component) UsedSize(s StripeIndex, fileSize uint64) uint64 {
+	if c.ObjectExtent(s, extent.Extent{End: fileSize}).Empty() {
+		return 0
+	}
+	return c.ObjectSize(s, fileSize)
+}
+
 // before is how much of stripe s lies before a file offset, with the hole that a later component's object begins with.
 func (c *Component) before(s StripeIndex, off uint64) uint64 {
 	n := uint64(len(c.Stripes))

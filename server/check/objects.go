@@ -251,7 +251,7 @@ func (r *round) again(f *mdt.File) {
 				size = max(size, c.FileSize(k, ref.size))
 			}
 			if len(c.Mirrors) == 0 || r.copyOf(f, object, c.CopiesOf(k)) {
-				r.stripe(f, o, ref, st, c.ObjectSize(k, f.Size))
+				r.stripe(f, o, ref, st, c.UsedSize(k, f.Size))
 			}
 		}
 	}

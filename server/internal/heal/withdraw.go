@@ -217,7 +217,7 @@ func (w *withdrawal) toRefuse(file *File) (objects []*wirepb.OutdatedObject) {
 			if component.Coded() {
 				size = component.LengthAt(c.Index)
 			} else if file.SizeValid && !file.Writers && !component.IsParity(c.Index) {
-				size = component.ObjectSize(c.Index, file.Size)
+				size = component.UsedSize(c.Index, file.Size)
 			}
 			objects = append(objects, &wirepb.OutdatedObject{Object: name, Size: size})
 		}
