@@ -251,7 +251,7 @@ func (r *round) again(f *mdt.File) {
 				size = max(size, c.FileSize(k, ref.size))
 			}
 			if len(c.Mirrors) == 0 || r.copyOf(f, object, c.CopiesOf(k)) {
-				r.stripe(f, o, ref, st, c.UsedSize(k, f.Size))
+				r.stripe(f, o, ref, st, expectedSize(f, c, k))
 			}
 		}
 	}
@@ -269,6 +269,14 @@ func (r *round) again(f *mdt.File) {
 	}, order: fileOrder(KindSize, f.FID), fix: func(p *repairer) (string, error) {
 		return "the objects are asked from now on", p.unsize(&found)
 	}})
+}
+
+// expectedSize is what the object of a stripe loses if it is missing, by the MDT's size of the file.
+func expectedSize(f *mdt.File, c *layout.Component, k layout.StripeIndex) uint64 {
+	if f.SizeValid {
+		return c.UsedSize(k, f.Size)
+	}
+	return c.ObjectSize(k, f.Size) // The file may have grown into the object.
 }
 
 // unsure reports whether an OST of the file may get writes again that it lost in a crash.
