@@ -74,8 +74,8 @@ func (c *Cache) Renamed(source, dest HiddenName, out *mdc.Renamed, exchange bool
 	// A lookup during the request may have given a name to another inode. That one's epoch differs, so its new name stays hidden.
 	source.inode = c.inodes.hide(source.entry).inode
 	dest.inode = c.inodes.hide(dest.entry).inode
-	// Before any inode gets its new name. Dropping that name while the kernel still has the other inode there removes the dentry, so
-	// nothing can expire it any more, and the kernel's rename then puts it back with its timeout.
+	// The old names expire before any inode gets its new one. A recall of a new name, under which the kernel still has the other inode,
+	// removes that dentry. Nothing can expire the dentry then, and the kernel's rename puts it back with its timeout.
 	c.kernel.expireIfLinked(source, &out.Moved)
 	c.kernel.expireIfRecalled(source.entry)
 	if exchange {

@@ -194,6 +194,7 @@ func (w *withdrawal) markStale(ctx context.Context, file *File) (*File, error) {
 			for i := range component.Copies {
 				if c := &component.Copies[i]; c.OST == w.OST {
 					c.State = layout.Stale
+					c.Since = 0 // The rollback may have undone the copy's last resynchronisation: see mdd.Witness.
 				}
 			}
 		}

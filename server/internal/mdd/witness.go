@@ -17,8 +17,8 @@ type Witness struct {
 	Snapshot *history.Snapshot
 }
 
-// Witnesses returns the witnesses among the copies of the file or keeper n, the newest snapshot first. It looks only at snapshots that
-// were made without one of the OSTs that the file had: in the others every copy in sync had the version from the start.
+// Witnesses returns the witnesses among the copies of the file or keeper n, the newest snapshot first. It looks only at stripes that
+// had a copy on an absent OST: in the others every copy in sync had the version from the start.
 func (r *Retention) Witnesses(list *history.List, n *record.Inode) (witnesses []Witness, err error) {
 	var now layout.Layout
 	if err := n.DecodeLayout(&now); err != nil {
@@ -51,15 +51,21 @@ func witnessesOf(s *history.Snapshot, then, now *layout.Layout) (witnesses []Wit
 		_, missed := s.Missed[c.OST]
 		return missed
 	}
-	if !slices.ContainsFunc(slices.Collect(then.Objects), wasAbsent) {
-		return nil
-	}
-	for c := range now.Objects {
-		_, atCut := then.FindCopy(c.Stripe)
-		inSyncAtCut := atCut != nil && atCut.State == layout.InSync
-		inSyncLater := c.Since > then.Gen // Only a copy in sync gets a new Since.
-		if !wasAbsent(c) && (inSyncAtCut || inSyncLater) {
-			witnesses = append(witnesses, Witness{Stripe: c.Stripe, Snapshot: s})
+	for i := range now.Components {
+		component := then.ByID(now.Components[i].ID)
+		if component == nil {
+			continue
+		}
+		for _, c := range now.Components[i].Copies {
+			atCut := component.CopiesOf(c.Index)
+			if wasAbsent(c) || !slices.ContainsFunc(atCut, wasAbsent) {
+				continue
+			}
+			inSyncAtCut := slices.ContainsFunc(atCut, func(o layout.Copy) bool { return o.Stripe == c.Stripe && o.State == layout.InSync })
+			inSyncLater := c.Since > then.Gen // Only a copy in sync gets a new Since.
+			if inSyncAtCut || inSyncLater {
+				witnesses = append(witnesses, Witness{Stripe: c.Stripe, Snapshot: s})
+			}
 		}
 	}
 	return witnesses

@@ -78,7 +78,8 @@ func (mr *mirrorer) unaligned(ctx context.Context, cut *Cut, written []fid.FID) 
 			return
 		}
 		_, hadWriter := slices.BinarySearchFunc(written, f, fid.FID.Compare)
-		if hadWriter || file.Restored || (situation{view: v, file: file}).needsVerification() {
+		mayDiffer := hadWriter || file.Restored || (situation{view: v, file: file}).needsVerification()
+		if mayDiffer || (len(cut.Missed) > 0 && mr.copier.checkWitnessesAligned(file, cut.Epoch) != nil) {
 			files = append(files, f)
 		} else {
 			cut.noteUnsure(file) // An absent OST may have lost writes that it had not committed.

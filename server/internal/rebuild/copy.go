@@ -87,16 +87,18 @@ func (mr *mirrorer) fill(ctx context.Context, w work, file *heal.File, t transfe
 	if p.lost.Load() {
 		return nil, errDamaged
 	}
-	v := mr.osts.view.Load() // A copy that has returned meanwhile may be the only one with a version.
-	if err := mr.copier.restoreVersions(ctx, file, v, func(w witness) bool { return slices.Contains(s.copies, w.Copy) }); err != nil {
+	err := mr.copier.restoreVersions(ctx, file, func(from witness) []layout.Copy {
+		if !slices.Contains(s.copies, from.Copy) {
+			return nil
+		}
+		return sources
+	})
+	if err != nil {
 		return nil, err
 	}
-	for _, returned := range v.sources(s) {
-		if !slices.Contains(sources, returned) {
-			sources = append(sources, returned)
-		}
-	}
-	if err := p.runHistory(ctx, append(sources, *target)); err != nil {
+	// Only the first source has taken part in the pass, so the live bytes of the others may differ from the target's.
+	sourcesMayDiffer := len(sources) > 1 && file.Layout.Unsettled && w.x.needsVerification()
+	if err := p.runHistory(ctx, append(sources, *target), sourcesMayDiffer); err != nil {
 		return nil, err
 	}
 	if err := p.markComplete(); err != nil {

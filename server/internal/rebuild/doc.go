@@ -65,7 +65,8 @@
 //   - thread: the right to work on one range, which a pacer gives. It counts at each of the range's OSTs, and unless
 //     they fetch, at the MDS.
 //   - rival: another MDT whose healer is at work. Each healer has only its own MDT's files, and they share the OSTs (share.go).
-//   - witness: a copy that has been in sync since a snapshot's cut, and so has its version even if it is stale now (witness.go).
+//   - witness: a copy that was in sync at a snapshot's cut or later. It has that version even if it is stale now
+//     (witness.go).
 //   - orphan: a kept object of package osp. To reattach one is to put it into the layout of the file that it names.
 //
 // # Invariants
@@ -90,7 +91,7 @@
 // Invariant: a copy in sync is given up only in the change that makes its replacement so, or if its object is missing
 // and another is not.
 //
-// Invariant: a witness whose OST is up is overwritten or dropped only after a copy in sync has its version.
+// Invariant: the version of a witness whose OST is up is overwritten or dropped only after a copy in sync has it.
 //
 // Invariant: a component is coded, or gets its mirrors back, in one change, after the new objects are on disk. Until
 // then the old ones protect it. Between two steps no component is sealed without being coded, and no seal has an object

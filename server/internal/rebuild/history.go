@@ -182,8 +182,8 @@ func (p *historyPass) byRank(version int) []int {
 }
 
 // setVersions gives each member the sizes and times of the best source. A copy in sync serves reads, so its void version
-// stays so until the blocks are equal too, which final says. A syncing copy serves nobody, and is marked sound at once. As a
-// witness it is void meanwhile, because writing a newer version changes the older ones that share its blocks.
+// stays so until the blocks are equal too, which final says. A syncing copy serves nobody, and is marked sound at once,
+// unless it is a witness of the version: writing a newer version changes the older ones that share its blocks.
 func (p *historyPass) setVersions(r *heldRange, final bool) error {
 	for i, m := range p.members {
 		q := &wirepb.HistoryRequest{Verb: wirepb.HistoryRequest_SET, Epochs: p.epochs}

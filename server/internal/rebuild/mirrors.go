@@ -61,7 +61,12 @@ func (mr *mirrorer) prepareTidy(ctx context.Context, w work) error {
 	rest := w.x.file.Layout.Clone()
 	w.x.tidy(&rest)
 	leaves := leavesFor(&rest)
-	err := mr.copier.restoreVersions(ctx, w.x.file, w.view(), func(w witness) bool { return leaves(w.Copy) })
+	err := mr.copier.restoreVersions(ctx, w.x.file, func(from witness) []layout.Copy {
+		if !leaves(from.Copy) {
+			return nil
+		}
+		return w.x.sources(from.stripe)
+	})
 	if err == nil && len(w.x.departures) > 0 { // A drain drops a stale copy, which may be all that is left.
 		_, err = mr.checkStaying(ctx, w.x.file, &rest)
 	}
@@ -125,16 +130,16 @@ func (mr *mirrorer) dropMissing(ctx context.Context, w work, missing missingErro
 		return mr.shards.markLost(ctx, w, missing)
 	}
 	for _, c := range w.x.sources(stripe{component: component, index: lost.Index, copies: component.CopiesOf(lost.Index)}) {
-		witness := mr.copier.newPass(passVerify, file, []layout.Copy{c})
+		probe := mr.copier.newPass(passVerify, file, []layout.Copy{c})
 		// Unlike STAT, this verb notices an open object whose file was deleted.
-		_, err := witness.members[0].heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_FIND_DAMAGE})
+		_, err := probe.members[0].heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_FIND_DAMAGE})
 		if _, gone := errors.AsType[missingError](err); gone || c.Stripe == missing.object {
 			continue
 		} else if err != nil {
 			return err
 		}
 		_, err = w.change(ctx, func(_ situation, l *layout.Layout) error {
-			if !witness.valid(l) {
+			if !probe.valid(l) {
 				return errChanged
 			}
 			component, _ := l.FindCopy(c.Stripe)
@@ -153,7 +158,7 @@ func (mr *mirrorer) dropMissing(ctx context.Context, w work, missing missingErro
 
 // repair rewrites the blocks that the OSTs know to be damaged.
 func (mr *mirrorer) repair(ctx context.Context, w work) (failure error) {
-	failure = mr.copier.restoreVersions(ctx, w.x.file, w.x.view, func(witness) bool { return true })
+	failure = mr.copier.restoreVersions(ctx, w.x.file, func(from witness) []layout.Copy { return w.x.sources(from.stripe) })
 	for s := range stripesOf(&w.x.file.Layout) {
 		if len(s.component.Copies) == 0 {
 			continue
@@ -243,7 +248,7 @@ func (mr *mirrorer) compare(ctx context.Context, w work) error {
 				return err
 			}
 			p.noteRepairs()
-			if err := p.runHistory(ctx, sources); err != nil {
+			if err := p.runHistory(ctx, sources, false); err != nil {
 				return err
 			}
 			passes = append(passes, p)

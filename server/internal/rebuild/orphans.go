@@ -262,7 +262,7 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 			if o.placement != nil && !o.hasHistoryOf(file) {
 				now.Foreign = true
 			}
-			if _, c := l.FindCopy(o.Stripe); c != nil {
+			if _, c := l.FindCopy(o.Stripe); c != nil && inSync(*c) {
 				c.Since = l.Gen
 			}
 		}

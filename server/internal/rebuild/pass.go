@@ -182,8 +182,8 @@ func (p *pass) eachRange(ctx context.Context, next, size uint64, fn func(context
 }
 
 // runHistory follows run, with the same copies or more.
-func (p *pass) runHistory(ctx context.Context, copies []layout.Copy) (err error) {
-	p.history, err = p.copier.equalizeHistory(ctx, p.file, copies, false)
+func (p *pass) runHistory(ctx context.Context, copies []layout.Copy, needsVerification bool) (err error) {
+	p.history, err = p.copier.equalizeHistory(ctx, p.file, copies, needsVerification)
 	return err
 }
 

@@ -58,18 +58,15 @@ func (cp *copier) hasVersion(file *heal.File, copies []layout.Copy, epoch fid.Ep
 	return false, nil
 }
 
-// restoreVersions gives the copies in sync the versions that they all lack, from the witnesses that pick accepts. It cannot ask
-// witnesses whose OSTs are down.
-func (cp *copier) restoreVersions(ctx context.Context, file *heal.File, v *view, pick func(witness) bool) error {
+// restoreVersions gives some copies in sync the versions that they all lack. targets returns those copies for a witness, or none to
+// leave the witness out. Witnesses whose OSTs are down cannot be asked.
+func (cp *copier) restoreVersions(ctx context.Context, file *heal.File, targets func(witness) []layout.Copy) error {
 	witnesses, err := cp.witnesses(file)
 	if err != nil {
 		return err
 	}
 	for _, w := range witnesses {
-		if !pick(w) {
-			continue
-		}
-		if err := cp.restoreVersion(ctx, file, v, w); err != nil {
+		if err := cp.restoreVersion(ctx, file, w, targets(w)); err != nil {
 			return err
 		}
 	}
@@ -77,13 +74,13 @@ func (cp *copier) restoreVersions(ctx context.Context, file *heal.File, v *view,
 }
 
 // restoreVersion is restoreVersions for one witness.
-func (cp *copier) restoreVersion(ctx context.Context, file *heal.File, v *view, w witness) error {
-	ost, sources := v.osts[w.OST], v.sources(w.stripe)
+func (cp *copier) restoreVersion(ctx context.Context, file *heal.File, w witness, targets []layout.Copy) error {
+	ost := cp.osts.view.Load().osts[w.OST]
 	isDown := !ost.ready && !ost.expected
-	if isDown || len(sources) == 0 || slices.Contains(sources, w.Copy) {
+	if isDown || len(targets) == 0 || slices.Contains(targets, w.Copy) {
 		return nil
 	}
-	if has, err := cp.hasVersion(file, sources, w.epoch); has || err != nil {
+	if has, err := cp.hasVersion(file, targets, w.epoch); has || err != nil {
 		return err
 	}
 	if ost.expected {
@@ -92,7 +89,7 @@ func (cp *copier) restoreVersion(ctx context.Context, file *heal.File, v *view, 
 	if has, err := cp.hasVersion(file, []layout.Copy{w.Copy}, w.epoch); !has || err != nil {
 		return err
 	}
-	p := cp.newHistoryPass(file, append([]layout.Copy{w.Copy}, sources...), []fid.Epoch{w.epoch})
+	p := cp.newHistoryPass(file, append([]layout.Copy{w.Copy}, targets...), []fid.Epoch{w.epoch})
 	p.needsVerification = true
 	p.fromWitness = true
 	if err := p.run(ctx); err != nil {
