@@ -142,10 +142,12 @@ func (s *spreadSystem) work(ctx context.Context) ([]mdtWork, error) {
 		all[i].CPUMicros = float64(cpu.Microseconds())
 		err = p.ask(ctx, func(socket *param.Process) error {
 			requests, noRequests := sumOfRows(socket, "rpc.server.stats")
+			periodic, noPeriodic := sumOfRows(socket, "rpc.server.stats", "ping", "report")
 			commits, noCommits := sumOf(socket, "osd-strake.*.txg_commits")
 			all[i].Requests = float64(requests)
 			all[i].Commits = float64(commits)
-			return errors.Join(noRequests, noCommits)
+			all[i].Periodic = float64(periodic)
+			return errors.Join(noRequests, noPeriodic, noCommits)
 		})
 		if err != nil {
 			return nil, err

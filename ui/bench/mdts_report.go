@@ -37,11 +37,16 @@ type mdtWork struct {
 	Requests  float64 `json:"requests"`
 	Commits   float64 `json:"commits"`
 	CPUMicros float64 `json:"cpu_us"`
+	// Periodic is the part of Requests that grows with the time of a run instead of its files: pings, and the reports of nodes.
+	Periodic float64 `json:"periodic_requests"`
 }
 
 // since is the work for one of so many files.
 func (w mdtWork) since(before mdtWork, files float64) mdtWork {
-	return mdtWork{(w.Requests - before.Requests) / files, (w.Commits - before.Commits) / files, (w.CPUMicros - before.CPUMicros) / files}
+	return mdtWork{
+		Requests: (w.Requests - before.Requests) / files, Commits: (w.Commits - before.Commits) / files,
+		CPUMicros: (w.CPUMicros - before.CPUMicros) / files, Periodic: (w.Periodic - before.Periodic) / files,
+	}
 }
 
 // countRow is one arm of the part count.

@@ -59,8 +59,9 @@ func TestMDTsSpreadTheWork(t *testing.T) {
 	if err != nil || json.Unmarshal([]byte(out), &r) != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	forFiles := func(w mdtWork) float64 { return w.Requests - w.Periodic } // On a slow host the pings to the MGS would decide.
 	for _, row := range r.Counts {
-		if _, busiest := row.share(requestsOf); row.Where != allOnMDTOne && busiest > mostShare {
+		if _, busiest := row.share(forFiles); row.Where != allOnMDTOne && busiest > mostShare {
 			t.Errorf("%+v", row)
 		}
 	}

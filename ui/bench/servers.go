@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -117,13 +118,14 @@ func sumOf(p *param.Process, pattern string) (int64, error) {
 	return sum, nil
 }
 
-// sumOfRows is the sum of the samples in all rows of the stats files that match a pattern.
-func sumOfRows(p *param.Process, pattern string) (sum int64, err error) {
+// sumOfRows is the sum of the samples in the named rows of the stats files that match a pattern, or without names in all rows.
+func sumOfRows(p *param.Process, pattern string, names ...string) (sum int64, err error) {
 	nodes, err := p.Get(pattern, false)
 	for _, n := range nodes {
 		for line := range strings.Lines(n.Text) {
 			var count int64
-			if _, err := fmt.Sscanf(line, "%s %d samples", new(string), &count); err == nil {
+			var name string
+			if _, err := fmt.Sscanf(line, "%s %d samples", &name, &count); err == nil && (len(names) == 0 || slices.Contains(names, name)) {
 				sum += count
 			}
 		}
