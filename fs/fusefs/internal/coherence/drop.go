@@ -18,7 +18,25 @@ const (
 	launderWait = 20 * time.Millisecond
 	// truncateWaits is how many times dropWait pages are waited for during a truncate, before they are taken for dirty ones of a mapping.
 	truncateWaits = 100
+	// unexplainedWaits is how many of those waits must be without a READ of the pages, before the truncate gives up the pause of other writers.
+	unexplainedWaits = truncateWaits / 5
 )
+
+// dropStall counts how long a drop has waited during a truncate of this mount, in units of dropWait.
+type dropStall struct{ waits, unexplained int }
+
+// wait counts one wait. reading says that a READ has locked some of the pages, which explains the wait without any dirty page.
+func (s *dropStall) wait(reading bool) {
+	s.waits++
+	if !reading {
+		s.unexplained++
+	}
+}
+
+// suspectsDirtyPage reports whether the truncate seems to hold a mapped page back.
+func (s *dropStall) suspectsDirtyPage() bool { return s.unexplained > unexplainedWaits }
+
+func (s *dropStall) expired() bool { return s.waits >= truncateWaits }
 
 // Drop drops n bytes of a file's pages from off on, 0 for all, for a lock recall. It waits for READs of those pages, but not for WRITEs, which may be
 // waiting for the lock that is recalled. A page that the kernel keeps locked for a WRITE is partly written and not valid, so nobody can read it. The
@@ -29,6 +47,7 @@ const (
 func (p *Pages) Drop(g fid.FID, off, n uint64) {
 	node, mappable := p.Node(g), p.client.Mappable(g)
 	from, end := int64(off), pick(n == 0, -1, int64(off+n))
+	recalled := extent.Extent{Start: off, End: pick(n == 0, extent.EOF, off+n)}
 	drop := func(locked []int64) <-chan struct{} {
 		over := p.dropAround(node, from, end, locked)
 		p.dropWriting(node, from, end, locked, pick(mappable, launderWait, 0))
@@ -39,8 +58,8 @@ func (p *Pages) Drop(g fid.FID, off, n uint64) {
 		p.wait.Go(func() {
 			defer close(written)
 			<-over
-			recalled := func() []extent.Extent { return []extent.Extent{{Start: off, End: pick(n == 0, extent.EOF, off+n)}} }
-			for p.awaitWriteback(node, recalled) != nil && p.client.Mappable(g) && p.life.Err() == nil {
+			ranges := func() []extent.Extent { return []extent.Extent{recalled} }
+			for p.awaitWriteback(node, ranges) != nil && p.client.Mappable(g) && p.life.Err() == nil {
 				time.Sleep(launderWait) // Without proof the lock stays, until the file is closed or the OST evicts this mount.
 			}
 		})
@@ -49,15 +68,15 @@ func (p *Pages) Drop(g fid.FID, off, n uint64) {
 	locked := p.writes.pages(node)
 	over := drop(locked)
 	limit := time.Tick(dropWait)
-	for stuck := 0; stuck < truncateWaits; {
+	for stall := (dropStall{}); !stall.expired(); {
 		select {
 		case <-over:
 			return
 		case <-limit:
 		}
 		if own := p.sizes.truncates.ownOf(node); own != nil && mappable {
-			stuck++
-			if stuck > truncateWaits/5 && !p.reads.unanswered(node) { // Otherwise a READ may be what blocks the drop.
+			stall.wait(p.reads.unanswered(node, recalled))
+			if stall.suspectsDirtyPage() {
 				own.blocksRecall.Store(true)
 			}
 		}
@@ -68,7 +87,7 @@ func (p *Pages) Drop(g fid.FID, off, n uint64) {
 		}
 	}
 	p.fallbacks[fallbackPagesLate].Inc()
-	late := p.sizes.begin(node, sizeChange{late: extent.Extent{Start: off, End: pick(n == 0, extent.EOF, off+n)}})
+	late := p.sizes.begin(node, sizeChange{late: recalled})
 	p.wait.Go(func() {
 		<-over
 		p.sizes.end(node, late)

@@ -153,6 +153,7 @@ type fakeFile struct {
 	size             uint64
 	shared, mappable bool
 	pagedReaders     bool
+	pagedWriter      bool
 	// agreed is the size that the kernel was last found to agree with.
 	agreed   uint64
 	refills  Refills
@@ -190,6 +191,9 @@ func (c fakeClient) ReadsPages(fid.FID) (reads, alone bool) {
 }
 func (fakeClient) Resized(fid.FID)                                 {}
 func (fakeClient) WaitingPages(fid.FID) []extent.Extent            { return nil }
-func (c fakeClient) SharedSize(fid.FID) (shared, pagedWriter bool) { return c.file.shared, false }
 func (c fakeClient) Size(context.Context, fid.FID) (uint64, error) { return c.file.size, nil }
 func (c fakeClient) Heard(_ fid.FID, size uint64)                  { c.file.agreed = size }
+
+func (c fakeClient) SharedSize(fid.FID) (shared, pagedWriter bool) {
+	return c.file.shared, c.file.pagedWriter
+}

@@ -75,7 +75,10 @@ func (t *inodeLocks) acquire(node uint64) *inodeLock {
 	return l
 }
 
-// share adds a user. Precondition: the caller is one.
+// held reports whether the lock has been granted without an error.
+func (l *inodeLock) held() bool { return closed(l.granted) && l.err == nil }
+
+// share adds a user. Precondition: the lock has one.
 func (l *inodeLock) share() { l.users.Add(1) }
 
 func (l *inodeLock) release() { l.users.Done() }

@@ -243,7 +243,8 @@ func (w *world) lowerForReader() bool {
 		pagedWriter: true, locked: w.inodeLock == nobody, overdue: w.cutsUnlocked,
 		truncating: w.truncate == queued || w.truncate == punches, paused: w.pause == holds,
 	}
-	if w.read != waitsForSize || w.cutting || !now.allowed() {
+	sharesLockOfCut := w.inodeLock == cutter
+	if w.read != waitsForSize || !sharesLockOfCut && (w.cutting || !now.allowed()) {
 		return false
 	}
 	w.lowerSize()

@@ -103,12 +103,12 @@ func (t *readTable) replied(h *fuse.InHeader) {
 // sweep forgets the READs whose thread is past the reply.
 func (t *readTable) sweep(proc *procfs.FS) { t.onePage.sweep(proc) }
 
-// unanswered reports whether a READ of a node has no reply yet.
-func (t *readTable) unanswered(node uint64) bool {
+// unanswered reports whether a READ of some of a node's bytes has no reply yet.
+func (t *readTable) unanswered(node uint64, e extent.Extent) bool {
 	s := t.shard(node)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.reads, func(r pendingRead) bool { return r.node == node })
+	return slices.ContainsFunc(s.reads, func(r pendingRead) bool { return r.node == node && r.off < e.End && e.Start < r.end })
 }
 
 // await waits until the READs that cover a page now have unlocked it. It stops waiting for a reply when ctx ends or needless reports true.

@@ -64,6 +64,8 @@ type sizeChange struct {
 	admits bool
 	// cuts says that the kernel may have cached zeros in place of the file's bytes until the change ends.
 	cuts bool
+	// lock is the inode's lock, from when a cut that holds it has the smaller size. The cut is one of its users until the change ends.
+	lock *inodeLock
 	// paused says that the inode's lock is held until the kernel has the size after another client's truncate.
 	paused bool
 	// cleared is what a cut without the inode's lock may have zeroed under a write(2), between its copy into the page and its WRITE.
@@ -110,6 +112,26 @@ func (t *sizeTable) any(node uint64, is func(*sizeChange) bool) bool {
 
 func (t *sizeTable) cutting(node uint64) bool {
 	return t.any(node, func(c *sizeChange) bool { return c.cuts })
+}
+
+// offerLock lets others lower the size under the inode's lock that a cut holds, while the kernel may wait for their pages.
+func (t *sizeTable) offerLock(cut *sizeChange, l *inodeLock) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	cut.lock = l
+}
+
+// shareLockOfCut returns the inode's lock if a cut offers it, and else nil. The caller releases the lock.
+func (t *sizeTable) shareLockOfCut(node uint64) *inodeLock {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, c := range t.byNode[node] {
+		if c.lock != nil {
+			c.lock.share()
+			return c.lock
+		}
+	}
+	return nil
 }
 
 func (t *sizeTable) admitting(node uint64) bool {
@@ -206,7 +228,11 @@ func (s *sizes) lower(ctx context.Context, node uint64, l *inodeLock) error {
 		lowered, err := s.loweredAttr(limited, h, &out.Attr)
 		if lowered {
 			size := out.Size
-			if l != nil && !(closed(l.granted) && l.err == nil) {
+			switch {
+			case l == nil:
+			case l.held():
+				s.offerLock(cut, l)
+			default:
 				s.fallbacks[fallbackInodeLockBusy].Inc()
 				unlocked.Store(s.begin(node, sizeChange{cleared: extent.Extent{Start: size, End: pageEnd(size)}}))
 			}

@@ -218,7 +218,13 @@ func (s *sizes) lowerIfAllowed(ctx context.Context, node uint64, l *inodeLock, s
 	began := time.Now()
 	before, _ := s.kernelSize(node) // lower meets the error too.
 	allowed := false
+	var ofCut *inodeLock
 	err := pollUntil(ctx, func() bool {
+		// A cut that holds the lock may be waiting for the caller's page, so the caller must not wait for that lock.
+		ofCut = s.shareLockOfCut(node)
+		if ofCut != nil {
+			return true
+		}
 		now := lowering{pagedWriter: l != nil, locked: l != nil && closed(l.granted), truncating: s.truncates.ownOf(node) != nil, paused: s.paused(node)}
 		pauseExplains := now.paused && !s.cutting(node)
 		explained := now.truncating || pauseExplains // A pause that has lowered the size may wait for the caller's page.
@@ -236,6 +242,10 @@ func (s *sizes) lowerIfAllowed(ctx context.Context, node uint64, l *inodeLock, s
 		have, _ := s.kernelSize(node)
 		return have != before
 	})
+	if ofCut != nil {
+		defer ofCut.release()
+		return s.lower(ctx, node, ofCut)
+	}
 	if !allowed {
 		return err
 	}
