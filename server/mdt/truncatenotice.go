@@ -2,6 +2,7 @@ package mdt
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,14 +30,19 @@ type truncateTurn struct {
 	by    *export
 	id    uint64
 	until time.Time
+	// notified has the writers that may have paused. Each gets the last notice, even if it has closed the file by then.
+	notified []*lockd.Client
 }
 
 // take gives the turn to a truncate, or renews it. It reports false if another truncate has the turn.
 func (t *truncateTurn) take(by *export, id uint64, now time.Time) bool {
-	if !t.isOf(by, id) && now.Before(t.until) {
-		return false
+	if !t.isOf(by, id) {
+		if now.Before(t.until) {
+			return false
+		}
+		*t = truncateTurn{by: by, id: id}
 	}
-	*t = truncateTurn{by: by, id: id, until: now.Add(turnLease)}
+	t.until = now.Add(turnLease)
 	return true
 }
 
@@ -57,7 +63,7 @@ func announceTruncate(q *request) error {
 	if !opens.isWriter(f, q.xs) && !(m.Done && opens.hasTruncateTurn(f, q.xs, m.Id)) {
 		return status.Errorf(status.Perm, "mdt: the client announces a truncate of %v, but is not one of its writers", f)
 	}
-	others, hasTurn := opens.takeTruncateTurn(f, q.xs, m.Id)
+	others, hasTurn := opens.takeTruncateTurn(f, q.xs, &m)
 	if !hasTurn {
 		q.c.Reply = &wirepb.TruncateNoticeReply{Queued: true}
 		return nil
@@ -70,14 +76,25 @@ func announceTruncate(q *request) error {
 	return nil
 }
 
-// takeTruncateTurn returns the other writers of a file that take notices, unless another truncate has the turn.
-func (t *openTable) takeTruncateTurn(f fid.FID, x *export, id uint64) (others []*lockd.Client, ok bool) {
+// takeTruncateTurn returns the clients that get a notice, unless another truncate has the turn.
+func (t *openTable) takeTruncateTurn(f fid.FID, x *export, m *wirepb.TruncateNotice) (others []*lockd.Client, ok bool) {
 	t.peek(f, func(v *openFile) {
-		ok = v.truncate.take(x, id, time.Now())
+		turn := &v.truncate
+		ok = turn.take(x, m.Id, time.Now())
+		if !ok {
+			return
+		}
 		for _, w := range v.writers {
-			if ok && w.x != x && w.x.locks != nil && w.x.peer.Features().Has(wire.FeatureTruncateNotice) {
-				others = append(others, w.x.locks)
+			if w.x == x || w.x.locks == nil || !w.x.peer.Features().Has(wire.FeatureTruncateNotice) {
+				continue
 			}
+			others = append(others, w.x.locks)
+			if !slices.Contains(turn.notified, w.x.locks) {
+				turn.notified = append(turn.notified, w.x.locks)
+			}
+		}
+		if m.Done {
+			others = slices.Clone(turn.notified)
 		}
 	})
 	return others, ok
