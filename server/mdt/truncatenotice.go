@@ -2,6 +2,7 @@ package mdt
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -31,7 +32,7 @@ type truncateTurn struct {
 	id    uint64
 	until time.Time
 	// notified has the writers that may have paused. Each gets the last notice, even if it has closed the file by then.
-	notified []*lockd.Client
+	notified map[*lockd.Client]bool
 }
 
 // take gives the turn to a truncate, or renews it. It reports false if another truncate has the turn.
@@ -40,7 +41,7 @@ func (t *truncateTurn) take(by *export, id uint64, now time.Time) bool {
 		if now.Before(t.until) {
 			return false
 		}
-		*t = truncateTurn{by: by, id: id}
+		*t = truncateTurn{by: by, id: id, notified: map[*lockd.Client]bool{}}
 	}
 	t.until = now.Add(turnLease)
 	return true
@@ -89,12 +90,10 @@ func (t *openTable) takeTruncateTurn(f fid.FID, x *export, m *wirepb.TruncateNot
 				continue
 			}
 			others = append(others, w.x.locks)
-			if !slices.Contains(turn.notified, w.x.locks) {
-				turn.notified = append(turn.notified, w.x.locks)
-			}
+			turn.notified[w.x.locks] = true
 		}
 		if m.Done {
-			others = slices.Clone(turn.notified)
+			others = slices.Collect(maps.Keys(turn.notified))
 		}
 	})
 	return others, ok

@@ -18,7 +18,7 @@ const (
 	launderWait = 20 * time.Millisecond
 	// truncateWaits is how many times dropWait pages are waited for during a truncate, before they are taken for dirty ones of a mapping.
 	truncateWaits = 100
-	// unexplainedWaits is how many of those waits must be without a READ of the pages, before the truncate gives up the pause of other writers.
+	// unexplainedWaits is how many of those waits may pass without a READ of the pages. After one more, the truncate does not wait for other writers to pause.
 	unexplainedWaits = truncateWaits / 5
 )
 
@@ -214,7 +214,10 @@ func (p *Pages) dropForWrite(ctx Request, node uint64, e extent.Extent) {
 	if err != nil {
 		cut := p.sizes.begin(node, sizeChange{cuts: true})
 		p.wait.Go(func() {
-			<-over
+			again, _ := p.awaitDrop(context.Background(), node, e, over) // That context does not end.
+			for _, part := range again {
+				p.dropAll(node, part)
+			}
 			p.sizes.end(node, cut)
 		})
 	}

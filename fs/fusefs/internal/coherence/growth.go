@@ -64,12 +64,12 @@ func (p *Pages) showGrowth(request Request, h SizedFile, node uint64, held Holdi
 	return true
 }
 
-// onDrop calls giveWay when pages of a node are being dropped, from lockWait on and until stop. The size may need a lock whose
-// holder waits for that drop.
+// onDrop calls giveWay when pages of a node are being dropped or cut off, from lockWait on and until stop. The size may need a lock whose
+// holder waits for that drop, and is not raised during a cut.
 func (p *Pages) onDrop(node uint64, giveWay func()) (stop func()) {
 	watch, cancel := context.WithCancel(context.Background())
 	timer := time.AfterFunc(lockWait, func() {
-		if pollUntil(watch, func() bool { return p.conn.droppingNode(node) }) == nil {
+		if pollUntil(watch, func() bool { return p.conn.droppingNode(node) || p.sizes.cutting(node) }) == nil {
 			giveWay()
 		}
 	})

@@ -64,8 +64,10 @@ type sizeChange struct {
 	admits bool
 	// cuts says that the kernel may have cached zeros in place of the file's bytes until the change ends.
 	cuts bool
-	// lock is the inode's lock, from when a cut that holds it has the smaller size. The cut is one of its users until the change ends.
-	lock *inodeLock
+	// lock is the inode's lock that a cut has asked for, and cutsTo the size in the cut's reply to the kernel. Both are set with that reply.
+	// The cut is a user of the lock until the change ends.
+	lock   *inodeLock
+	cutsTo uint64
 	// paused says that the inode's lock is held until the kernel has the size after another client's truncate.
 	paused bool
 	// cleared is what a cut without the inode's lock may have zeroed under a write(2), between its copy into the page and its WRITE.
@@ -114,19 +116,21 @@ func (t *sizeTable) cutting(node uint64) bool {
 	return t.any(node, func(c *sizeChange) bool { return c.cuts })
 }
 
-// offerLock lets others lower the size under the inode's lock that a cut holds, while the kernel may wait for their pages.
-func (t *sizeTable) offerLock(cut *sizeChange, l *inodeLock) {
+// offerLock lets READs use the inode's lock of a cut to size. l may be nil.
+func (t *sizeTable) offerLock(cut *sizeChange, l *inodeLock, size uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	cut.lock = l
+	cut.cutsTo = size
 }
 
-// shareLockOfCut returns the inode's lock if a cut offers it, and else nil. The caller releases the lock.
-func (t *sizeTable) shareLockOfCut(node uint64) *inodeLock {
+// shareLockOfCut returns the inode's lock if a cut holds it whose size the kernel has taken, and else nil. The caller releases the lock.
+// A cut whose reply the kernel has ignored waits for no page, and more attempts beside it would make the kernel ignore those too.
+func (t *sizeTable) shareLockOfCut(node, kernelSize uint64) *inodeLock {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, c := range t.byNode[node] {
-		if c.lock != nil {
+		if c.lock != nil && c.lock.held() && kernelSize <= c.cutsTo {
 			c.lock.share()
 			return c.lock
 		}
@@ -228,11 +232,8 @@ func (s *sizes) lower(ctx context.Context, node uint64, l *inodeLock) error {
 		lowered, err := s.loweredAttr(limited, h, &out.Attr)
 		if lowered {
 			size := out.Size
-			switch {
-			case l == nil:
-			case l.held():
-				s.offerLock(cut, l)
-			default:
+			s.offerLock(cut, l, size)
+			if l != nil && !l.held() {
 				s.fallbacks[fallbackInodeLockBusy].Inc()
 				unlocked.Store(s.begin(node, sizeChange{cleared: extent.Extent{Start: size, End: pageEnd(size)}}))
 			}

@@ -163,7 +163,7 @@ func (t *Attrs) TruncateBlocksRecall(g fid.FID) bool {
 	return own != nil && own.blocksRecall.Load()
 }
 
-// SyncSizeForWriter lowers the kernel's size before the reply to an OPEN for paged writes, since only writers get notices of truncates.
+// SyncSizeForWriter lowers the kernel's size before the reply to an OPEN for paged writes, since only writers are paused for truncates.
 // With O_TRUNC the kernel sets the size itself.
 func (t *Attrs) SyncSizeForWriter(request Request, h File, in *fuse.OpenIn) {
 	if in.Flags&syscall.O_ACCMODE == syscall.O_RDONLY || in.Flags&syscall.O_TRUNC != 0 || !h.Paged() || !h.SharedSize() || !h.Reachable() {
@@ -213,7 +213,8 @@ func (l lowering) allowed() bool {
 }
 
 // lowerIfAllowed is lower if that is allowed within lockWait, or by the end of a truncate that is under way. It returns early if the kernel's size
-// changes. l is nil if no lock is needed. stuckSince is when the caller began to wait, and is moved forward while a truncate explains the wait.
+// changes. It is always allowed under the lock of an earlier cut.
+// l is nil if no lock is needed. stuckSince is when the caller began to wait, and is moved forward while a truncate explains the wait.
 func (s *sizes) lowerIfAllowed(ctx context.Context, node uint64, l *inodeLock, stuckSince *time.Time) error {
 	began := time.Now()
 	before, _ := s.kernelSize(node) // lower meets the error too.
@@ -221,7 +222,7 @@ func (s *sizes) lowerIfAllowed(ctx context.Context, node uint64, l *inodeLock, s
 	var ofCut *inodeLock
 	err := pollUntil(ctx, func() bool {
 		// A cut that holds the lock may be waiting for the caller's page, so the caller must not wait for that lock.
-		ofCut = s.shareLockOfCut(node)
+		ofCut = s.shareLockOfCut(node, before)
 		if ofCut != nil {
 			return true
 		}
