@@ -123,8 +123,8 @@ func TestWritesAskForNoCapability(t *testing.T) {
 	})
 }
 
-// inodeTableMetric is the number of files of which the client's process keeps a record.
-const inodeTableMetric = "strake_llite_inodes"
+// inodeTableMetric is the number of inodes for which the kernel has a lookup count.
+const inodeTableMetric = "strake_llite_kernel_inodes"
 
 // TestListingsLeaveNoInodesBehind (case 35): "." and ".." of a listing with attributes take no lookup count.
 func TestListingsLeaveNoInodesBehind(t *testing.T) {
