@@ -49,8 +49,8 @@ type openFile struct {
 	// nobody was allowed to buffer writes since.
 	reserved  reservation
 	recalling bool
-	// truncate is the announced truncate that is under way.
-	truncate truncateTurn
+	// truncate is the announced truncate that is under way, nil for none.
+	truncate *truncateTurn
 	// inquiry is the state of asking its writers to step down, nil if nobody has asked.
 	inquiry *inquiry
 }
@@ -105,7 +105,7 @@ func (s *openShard) with(f fid.FID, fn func(*openFile)) {
 	if v.handles == 0 && len(v.writers) == 0 {
 		delete(s.files, f)
 		v.tainted, v.swapped = false, record.Stamp{}
-		v.truncate = truncateTurn{}
+		v.truncate = nil
 		v.inquiry = nil
 		if len(s.free) < 1024 {
 			s.free = append(s.free, v)

@@ -26,7 +26,7 @@ const (
 	noticeWait = time.Second
 )
 
-// truncateTurn names the truncate whose notices are passed on. The zero value is free.
+// truncateTurn names the truncate whose notices are passed on. A nil turn is free.
 type truncateTurn struct {
 	by    *export
 	id    uint64
@@ -35,19 +35,19 @@ type truncateTurn struct {
 	notified map[*lockd.Client]bool
 }
 
-// take gives the turn to a truncate, or renews it. It reports false if another truncate has the turn.
-func (t *truncateTurn) take(by *export, id uint64, now time.Time) bool {
+// takenBy returns the turn after a notice of a truncate, which gets or renews it. It returns nil if another truncate has the turn.
+func (t *truncateTurn) takenBy(by *export, id uint64, now time.Time) *truncateTurn {
 	if !t.isOf(by, id) {
-		if now.Before(t.until) {
-			return false
+		if t != nil && now.Before(t.until) {
+			return nil
 		}
-		*t = truncateTurn{by: by, id: id, notified: map[*lockd.Client]bool{}}
+		t = &truncateTurn{by: by, id: id, notified: map[*lockd.Client]bool{}}
 	}
 	t.until = now.Add(turnLease)
-	return true
+	return t
 }
 
-func (t *truncateTurn) isOf(by *export, id uint64) bool { return t.by == by && t.id == id }
+func (t *truncateTurn) isOf(by *export, id uint64) bool { return t != nil && t.by == by && t.id == id }
 
 // announceTruncate serves ANNOUNCE_TRUNCATE.
 func announceTruncate(q *request) error {
@@ -80,11 +80,12 @@ func announceTruncate(q *request) error {
 // takeTruncateTurn returns the clients that get a notice, unless another truncate has the turn.
 func (t *openTable) takeTruncateTurn(f fid.FID, x *export, m *wirepb.TruncateNotice) (others []*lockd.Client, ok bool) {
 	t.peek(f, func(v *openFile) {
-		turn := &v.truncate
-		ok = turn.take(x, m.Id, time.Now())
-		if !ok {
+		turn := v.truncate.takenBy(x, m.Id, time.Now())
+		if turn == nil {
 			return
 		}
+		ok = true
+		v.truncate = turn
 		for _, w := range v.writers {
 			if w.x == x || w.x.locks == nil || !w.x.peer.Features().Has(wire.FeatureTruncateNotice) {
 				continue
@@ -107,7 +108,7 @@ func (t *openTable) hasTruncateTurn(f fid.FID, x *export, id uint64) (has bool) 
 func (t *openTable) endTruncateTurn(f fid.FID, x *export, id uint64) {
 	t.peek(f, func(v *openFile) {
 		if v.truncate.isOf(x, id) {
-			v.truncate = truncateTurn{}
+			v.truncate = nil
 		}
 	})
 }

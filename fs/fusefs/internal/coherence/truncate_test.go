@@ -152,7 +152,7 @@ func (waitingReadClient) WaitingPages(fid.FID) []extent.Extent {
 // TestDropForAKilledWriterGoesAroundAWaitingRead: the size cannot change until that drop has ended, and the READ may be waiting for a lower size.
 func TestDropForAKilledWriterGoesAroundAWaitingRead(t *testing.T) {
 	k := newFakeKernel(t)
-	pages, node := k.cache.Pages, k.file.id.Ino()
+	pages, node := &k.cache.Pages, k.file.id.Ino()
 	pages.client = waitingReadClient{fakeClient{file: k.file}}
 	k.block()
 	killed, kill := context.WithCancel(t.Context())
