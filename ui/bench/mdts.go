@@ -142,7 +142,7 @@ func (s *spreadSystem) work(ctx context.Context) ([]mdtWork, error) {
 		all[i].CPUMicros = float64(cpu.Microseconds())
 		err = p.ask(ctx, func(socket *param.Process) error {
 			requests, noRequests := sumOfRows(socket, "rpc.server.stats")
-			periodic, noPeriodic := sumOfRows(socket, "rpc.server.stats", "ping", "report")
+			periodic, noPeriodic := sumOfRows(socket, "rpc.server.stats", "ping", "report", "config", "tell", "peer")
 			commits, noCommits := sumOf(socket, "osd-strake.*.txg_commits")
 			all[i].Requests = float64(requests)
 			all[i].Commits = float64(commits)

@@ -37,7 +37,7 @@ type mdtWork struct {
 	Requests  float64 `json:"requests"`
 	Commits   float64 `json:"commits"`
 	CPUMicros float64 `json:"cpu_us"`
-	// Periodic is the part of Requests that grows with the time of a run instead of its files: pings, and the reports of nodes.
+	// Periodic is the part of Requests that grows with the time of a run instead of its files: pings, and what servers tell each other.
 	Periodic float64 `json:"periodic_requests"`
 }
 

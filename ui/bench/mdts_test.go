@@ -64,6 +64,9 @@ func TestMDTsSpreadTheWork(t *testing.T) {
 		if _, busiest := row.share(forFiles); row.Where != allOnMDTOne && busiest > mostShare {
 			t.Errorf("%+v", row)
 		}
+		if row.PerFile[0].Periodic >= 0.5 { // A request to MDT 0 for each file of another MDT must not pass as periodic.
+			t.Errorf("the requests between servers grow with the files: %+v", row)
+		}
 	}
 	hasNoRate := func(a *confinedArm) bool { return a.Slices[0].Rate == 0 }
 	if len(r.Counts) != 8 || len(r.Confined) != 9 || slices.ContainsFunc(r.Confined, hasNoRate) || r.capacityRatio(r.Capacity[1]) < 2 {
