@@ -118,7 +118,6 @@ func TestMountOutlivesItsWorker(t *testing.T) {
 	}
 }
 
-// TestCrashWhileAnOSTIsDown holds that the size of one open file does not keep the mount from being served.
 // TestHardLinksOpenAfterACrash: the kernel's inode from before the crash is kept by the other name, and by an open file.
 func TestHardLinksOpenAfterACrash(t *testing.T) {
 	t.Parallel()
@@ -138,6 +137,7 @@ func TestHardLinksOpenAfterACrash(t *testing.T) {
 	wantOutput(t, dirs[0], "test ! -e a; test ! -e b; test ! -e c; cat g h i | uniq", "new")
 }
 
+// TestCrashWhileAnOSTIsDown holds that the size of one open file does not keep the mount from being served.
 func TestCrashWhileAnOSTIsDown(t *testing.T) { // Not in parallel: another test's child would close the written file, and wait for the OST.
 	m := newMounts(t, 1)
 	dir := m.folder(t)
