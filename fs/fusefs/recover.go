@@ -121,7 +121,7 @@ func (n *Successor) Recover(ctx context.Context) error {
 func (r *recovery) read(ctx context.Context) error {
 	in, out := make([]byte, largeBytes), make([]byte, smallBytes)
 	for {
-		n, err := unix.Read(r.fd, in)
+		n, err := readDevice(r.fd, in)
 		switch {
 		case err == nil:
 			again := (*fuse.InHeader)(unsafe.Pointer(&in[0])).Unique&resent != 0

@@ -180,7 +180,7 @@ func (s *server) pending() bool {
 func (s *server) read(b *buffers) (*fuse.InHeader, error) {
 	into := s.large.Get().(*[largeBytes]byte) // The kernel takes no less.
 	for {
-		n, err := unix.Read(s.fd, into[inSkip:])
+		n, err := readDevice(s.fd, into[inSkip:])
 		switch {
 		case errors.Is(err, unix.EINTR), errors.Is(err, unix.ENOENT): // The second is a request that was taken back.
 		case err != nil:
