@@ -155,3 +155,16 @@ func (d *Disk) Close() error {
 
 // Process serves the disk. While it is stopped with SIGSTOP, every call that the kernel cannot answer from a cache hangs.
 func (d *Disk) Process() *os.Process { return d.cmd.Process }
+
+// Hang stops the disk's process until it gets SIGCONT. Hang returns when all threads have stopped: they can reply for a while after SIGSTOP is sent.
+func (d *Disk) Hang() error {
+	if err := d.cmd.Process.Signal(unix.SIGSTOP); err != nil {
+		return err
+	}
+	for {
+		err := unix.Waitid(unix.P_PID, d.cmd.Process.Pid, new(unix.Siginfo), unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
+		if !errors.Is(err, unix.EINTR) {
+			return os.NewSyscallError("waitid", err)
+		}
+	}
+}

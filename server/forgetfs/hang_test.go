@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/strakefs/strake/fs/env"
 )
 
@@ -36,7 +34,7 @@ func TestHungDatabaseStallsOnlyItsReaders(t *testing.T) {
 	must(t, rescue.Start())
 	_, err = wake.Write(make([]byte, 1<<20)) // Once it reads, its exec has closed our files, which needs the disk.
 	must(t, err)
-	must(t, d.Process().Signal(unix.SIGSTOP))
+	must(t, d.Hang())
 	began, scanned := time.Now(), make(chan error, 1)
 	go func() { scanned <- dev.Scan(e, 0, nil, nil, func(_, _ []byte) bool { return true }) }()
 	time.Sleep(300 * time.Millisecond)

@@ -447,7 +447,7 @@ func TestSquashBoundsPrivileges(t *testing.T) {
 
 	t.Run("a signal does not end the call of a caller that cannot be seen", func(t *testing.T) {
 		mds := c.node(t, "mds").cmd.Process
-		must(t, mds.Signal(syscall.SIGSTOP))
+		c.node(t, "mds").signal(t, syscall.SIGSTOP)
 		defer mds.Signal(syscall.SIGCONT)
 		thread, result := make(chan int), make(chan error, 1)
 		go func() {

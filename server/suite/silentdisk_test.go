@@ -29,7 +29,7 @@ func newSilentDisk(t *testing.T) silentDisk {
 }
 
 func (d silentDisk) hang() {
-	must(d.t, d.Process().Signal(unix.SIGSTOP))
+	must(d.t, d.Hang())
 	d.t.Cleanup(d.resume)
 }
 

@@ -175,7 +175,7 @@ func TestAbortRecovery(t *testing.T) {
 		must(t, errors.Join(err, f.Sync(), f.Close()))
 	}
 	oss := c.server(t, 0)
-	must(t, syscall.Kill(clients[1].workerPID(), syscall.SIGSTOP))
+	clients[1].signal(t, syscall.SIGSTOP)
 	defer func() { must(t, syscall.Kill(clients[1].workerPID(), syscall.SIGCONT)) }()
 	oss.kill(t)
 	must(t, oss.start())
