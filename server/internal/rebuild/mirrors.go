@@ -40,15 +40,25 @@ type mirrorer struct {
 	marking longlock.RWMutex
 }
 
+// tidy drops copies only as prepareTidy has examined them. It returns errChanged if the copies or the choice among them have changed since.
 func (mr *mirrorer) tidy(ctx context.Context, w work) error {
+	examined := slices.Collect(w.x.file.Layout.Objects)
+	rest := w.x.file.Layout.Clone()
 	if !w.x.file.Restored {
-		if err := mr.prepareTidy(ctx, w); err != nil {
+		w.x.tidy(&rest)
+		if err := mr.prepareTidy(ctx, w, &rest); err != nil {
 			return err
 		}
 	}
 	_, err := w.change(ctx, func(x situation, l *layout.Layout) error {
+		present := slices.Collect(l.Objects)
 		if (x.file.Restored || !x.tidy(l)) && l.Gen > x.fence {
 			return heal.ErrUnchanged
+		}
+		dropped := missingFrom(l, present)
+		isAsExamined := slices.Equal(present, examined) && slices.Equal(dropped, missingFrom(&rest, examined))
+		if len(dropped) > 0 && !isAsExamined {
+			return errChanged
 		}
 		l.Gen = max(l.Gen, x.fence)
 		return nil
@@ -56,11 +66,15 @@ func (mr *mirrorer) tidy(ctx context.Context, w work) error {
 	return err
 }
 
-// prepareTidy sees that the step tidy drops nothing that the other copies lack.
-func (mr *mirrorer) prepareTidy(ctx context.Context, w work) error {
-	rest := w.x.file.Layout.Clone()
-	w.x.tidy(&rest)
-	leaves := leavesFor(&rest)
+// missingFrom returns those of some copies whose objects are not in the layout l.
+func missingFrom(l *layout.Layout, copies []layout.Copy) []layout.Copy {
+	leaves := leavesFor(l)
+	return slices.DeleteFunc(slices.Clone(copies), func(c layout.Copy) bool { return !leaves(c) })
+}
+
+// prepareTidy sees that the copies in the layout rest lack nothing that the file's other copies have.
+func (mr *mirrorer) prepareTidy(ctx context.Context, w work, rest *layout.Layout) error {
+	leaves := leavesFor(rest)
 	err := mr.copier.restoreVersions(ctx, w.x.file, func(from witness) []layout.Copy {
 		if !leaves(from.Copy) {
 			return nil
@@ -68,7 +82,7 @@ func (mr *mirrorer) prepareTidy(ctx context.Context, w work) error {
 		return w.x.sources(from.stripe)
 	})
 	if err == nil && len(w.x.departures) > 0 { // A drain drops a stale copy, which may be all that is left.
-		_, err = mr.checkStaying(ctx, w.x.file, &rest)
+		_, err = mr.checkStaying(ctx, w.x.file, rest)
 	}
 	return err
 }

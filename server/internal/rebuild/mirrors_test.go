@@ -41,3 +41,29 @@ func TestMirrorerKeepsACopyThatDiffers(t *testing.T) {
 		}
 	})
 }
+
+// TestTidyDropsOnlyWhatItHasExamined lets a departing copy fail between the plan of the step and its change of the layout.
+func TestTidyDropsOnlyWhatItHasExamined(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newTestbed(t)
+		f := b.create(mirrored(3))
+		departing := b.copies(f)[0]
+		x := situation{departures: departures{departing.Stripe: nil}}
+		b.change(f, func(c *layout.Component) { c.Copies[1].State = layout.Failed })
+		planned := b.work(f, stepTidy, x)
+		b.change(f, func(c *layout.Component) {
+			c.Copies[0].State = layout.Failed
+			c.Stripes[0] = c.Copies[2].Stripe
+		})
+
+		err := b.newMirrorer().tidy(t.Context(), planned)
+		if !errors.Is(err, errChanged) || len(b.copies(f)) != 3 {
+			t.Fatalf("the outdated step returns %v, and leaves %+v", err, b.copies(f))
+		}
+
+		b.must(b.newMirrorer().tidy(t.Context(), b.work(f, stepTidy, x)))
+		if _, c := b.file(f).Layout.FindCopy(departing.Stripe); c != nil {
+			t.Errorf("the next step leaves %+v", c)
+		}
+	})
+}
