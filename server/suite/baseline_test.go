@@ -389,7 +389,7 @@ func anyRequest(names nameSet) nameSet {
 			requests = append(requests, op.String())
 		}
 	}
-	figure := regexp.MustCompile(`((?:mdc|osc|rpc|server)[._]stats[._])(?:` + strings.Join(requests, "|") + `)($|_seconds)`)
+	figure := regexp.MustCompile(`((?:mdc|osc|osp|mgc|rpc|server|MGS|osc-MDT0000)[._]stats[._])(?:` + strings.Join(requests, "|") + `)($|_seconds)`)
 	general := nameSet{}
 	for name := range names {
 		general[figure.ReplaceAllString(name, "$1*$2")] = true
