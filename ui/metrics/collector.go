@@ -1,8 +1,11 @@
 package metrics
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"slices"
 
@@ -129,5 +132,17 @@ func Handler(r *stats.Registry, log *slog.Logger) http.Handler {
 // scrapeLog is promhttp's logger over slog.
 type scrapeLog struct{ log *slog.Logger }
 
-// Println logs one line about a scrape that went wrong.
-func (l scrapeLog) Println(v ...any) { l.log.Warn("metrics: scrape", "problem", fmt.Sprint(v...)) }
+// Println logs one line about a scrape that went wrong. A scraper that has left is no warning: promhttp reports that for each remaining metric.
+func (l scrapeLog) Println(v ...any) {
+	level := slog.LevelWarn
+	if slices.ContainsFunc(v, isConnectionError) {
+		level = slog.LevelDebug
+	}
+	l.log.Log(context.Background(), level, "metrics: scrape", "problem", fmt.Sprint(v...))
+}
+
+func isConnectionError(v any) bool {
+	err, _ := v.(error)
+	_, ok := errors.AsType[*net.OpError](err)
+	return ok
+}
