@@ -23,7 +23,7 @@ type Guard struct {
 	endChecked, aroundChecked bool
 }
 
-// NewGuard returns a guard for a tree. It skips the pages in checked, and adds those that it finds sound.
+// NewGuard returns a guard for a tree. It takes the pages in checked for sound, and adds those that it finds sound.
 func NewGuard(t *Tree, checked PageSet) Guard {
 	return Guard{cursor: Cursor{Tree: t}, checked: checked}
 }
@@ -168,15 +168,14 @@ func (g *Guard) checkStart() bool {
 func (g *Guard) check(c *Cursor, level int) bool {
 	for i, f := range c.path[:level+1] {
 		p := f.page
-		if i > 0 && g.checked.Has(p.ID()) {
-			continue
-		}
 		if i == 0 && g.leaf != nil { // The root was checked with the first key.
 			continue
 		}
-		if !p.sound(0) {
+		isKnownSound := i > 0 && g.checked.Has(p.ID())
+		if !isKnownSound && !p.sound(0) {
 			return false
 		}
+		// A page that is sound in one place may not fit in another: a damaged pointer can lead back to an ancestor.
 		if _, limit := c.bounds(i); i > 0 && !Below(p.Key(p.Count()-1), limit) {
 			return false
 		}
