@@ -6,11 +6,22 @@ import (
 	"testing"
 
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/internal/boltfile"
 )
 
-// TestMergeWithAnAncestorIsRefused lets the root's first pointer lead to the root. Deletes then shrink the second branch, so that bbolt
-// would merge that with its left neighbour, which is its own parent.
-func TestMergeWithAnAncestorIsRefused(t *testing.T) {
+// TestMergeBesideAPointerToItsOwnPage lets the first pointer of a branch lead to that branch. Deletes then shrink the root's second branch,
+// so that bbolt would merge it with the first one.
+func TestMergeBesideAPointerToItsOwnPage(t *testing.T) {
+	t.Run("in the root", func(t *testing.T) {
+		mergeBesideACycle(t, func(root, _ boltfile.Page) boltfile.Page { return root })
+	})
+	t.Run("in the branch", func(t *testing.T) {
+		mergeBesideACycle(t, func(_, branch boltfile.Page) boltfile.Page { return branch })
+	})
+}
+
+// mergeBesideACycle damages the page that choose returns, and fails if a commit makes a key wrong, or damaged outside that pointer's range.
+func mergeBesideACycle(t *testing.T, choose func(root, branch boltfile.Page) boltfile.Page) {
 	s := newSite(t, 1)
 	_, closed := s.images()
 	s.lay(closed, closed.db)
@@ -22,13 +33,14 @@ func TestMergeWithAnAncestorIsRefused(t *testing.T) {
 	s.must(err)
 	branch, err := tree.Pages.Load(root.Child(1))
 	s.must(err)
-	soundFrom := bytes.Clone(root.Key(1))
-	// The branch's first leaf stays: its merge would look into the damaged subtree.
-	deleted := store.Range{From: bytes.Clone(branch.Key(1)), To: bytes.Clone(root.Key(2))}
+	cyclic := choose(root, branch)
+	soundFrom := bytes.Clone(cyclic.Key(1))
+	// The branch's first two leaves stay: their merge would follow the damaged pointer.
+	deleted := store.Range{From: bytes.Clone(branch.Key(2)), To: bytes.Clone(root.Key(2))}
 	db := bytes.Clone(closed.db)
 	for _, at := range pointers(x, tree) {
-		if binary.LittleEndian.Uint64(db[at:]) == root.Child(0) {
-			binary.LittleEndian.PutUint64(db[at:], root.ID())
+		if binary.LittleEndian.Uint64(db[at:]) == cyclic.Child(0) {
+			binary.LittleEndian.PutUint64(db[at:], cyclic.ID())
 		}
 	}
 	s.lay(closed, db)

@@ -20,14 +20,14 @@ type writer struct {
 	values   arena
 	progress *activity
 	// checked is the pages that guards have found sound, and dropped the damage that they have removed.
-	checked     boltfile.PageSet
+	checked     boltfile.Checked
 	dropped     damages
 	lostChanged bool
 }
 
 // open returns a guard for a bucket, which it creates if need be.
 func (w *writer) open(t *boltfile.Tree, table string) (*guard, error) {
-	g := &guard{w: w, table: table, pages: boltfile.NewGuard(t, w.checked)}
+	g := &guard{w: w, table: table, pages: boltfile.NewGuard(t, &w.checked)}
 	g.name = t.Name
 	if _, err := t.Root(); err != nil {
 		return nil, g.unsound()
@@ -78,6 +78,14 @@ func (w *writer) finish() error {
 	return w.writeLost(w.putRecord)
 }
 
+// checkMerges follows the transaction's last change.
+func (w *writer) checkMerges() error {
+	if !w.checked.MergesAreSafe() {
+		return fmt.Errorf("%w: two pointers lead to one page", errUnsound)
+	}
+	return nil
+}
+
 // maxRebuilds is how often one transaction may rebuild the database before the disk counts as hopeless.
 const maxRebuilds = 2
 
@@ -99,7 +107,7 @@ func (d *Device) updateLocked(fn func(*writer) error) error {
 
 func (d *Device) tryUpdateLocked(fn func(*writer) error) error {
 	before, db := d.readers.current.Load(), d.db.Load()
-	w := &writer{state: before.successor(), before: before, checked: boltfile.PageSet{}, progress: &d.commits}
+	w := &writer{state: before.successor(), before: before, progress: &d.commits}
 	if err := d.transact(w, fn); err != nil {
 		before.unpin()
 		return err
@@ -137,7 +145,10 @@ func (d *Device) transact(w *writer, fn func(*writer) error) error {
 			if err := unsoundOnPanic(func() error { return fn(w) }); err != nil {
 				return err
 			}
-			return unsoundOnPanic(w.finish)
+			if err := unsoundOnPanic(w.finish); err != nil {
+				return err
+			}
+			return unsoundOnPanic(w.checkMerges)
 		})
 		d.broken = false
 		return err

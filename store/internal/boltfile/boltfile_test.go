@@ -77,7 +77,7 @@ func TestCursorReadsWhatBboltWrote(t *testing.T) {
 func TestCursorAndGuardDoNotAllocate(t *testing.T) {
 	tree := newTestTree(t)
 	key := keyOf(100)
-	checked := PageSet{}
+	checked := new(Checked)
 	allocations := testing.AllocsPerRun(10, func() {
 		c := Cursor{Tree: tree}
 		c.Seek(key)
@@ -116,7 +116,7 @@ func TestDamageCostsOnlyItsRecords(t *testing.T) {
 			if _, value, ok := (&Cursor{Tree: tree}).Seek(key); ok {
 				t.Errorf("the cursor returns %q", value)
 			}
-			g := NewGuard(tree, PageSet{})
+			g := NewGuard(tree, new(Checked))
 			if entered := g.Enter(key); entered != c.oneRecord {
 				t.Errorf("the guard enters the leaf: %t", entered)
 			} else if entered && len(g.DamagedKeys()) != 1 {
@@ -144,7 +144,7 @@ func TestGuardRefusesAMergeWithADamagedNeighbour(t *testing.T) {
 	tree := newTestTree(t)
 	count := leafOf(tree, keyOf(0)).Count()
 	leafOf(tree, keyOf(count))[ElementAt(2)+4]++ // the distance of a key
-	g := NewGuard(tree, PageSet{})
+	g := NewGuard(tree, new(Checked))
 	if !g.Enter(keyOf(0)) || !g.CheckChange(0, valueOf(0), bolt.DefaultFillPercent) {
 		t.Fatal("it refuses a change that leaves the neighbour alone")
 	}

@@ -9,10 +9,10 @@ import (
 
 // Guard checks the pages that bbolt may rewrite for changes to one tree: those on each key's path, and their neighbours
 // if a removal may lead to a merge. Keys must come in ascending order. After a check has failed, the transaction must
-// be given up. Methods fault where the disk fails.
+// be given up. Checked.MergesAreSafe is the last check. Methods fault where the disk fails.
 type Guard struct {
 	cursor  Cursor
-	checked PageSet
+	checked *Checked
 	// The leaf of the last key, and the range of keys that belong in it.
 	leaf     Page
 	from, to []byte
@@ -24,7 +24,7 @@ type Guard struct {
 }
 
 // NewGuard returns a guard for a tree. It takes the pages in checked for sound, and adds those that it finds sound.
-func NewGuard(t *Tree, checked PageSet) Guard {
+func NewGuard(t *Tree, checked *Checked) Guard {
 	return Guard{cursor: Cursor{Tree: t}, checked: checked}
 }
 
@@ -121,6 +121,7 @@ func (g *Guard) CheckChange(i int, value []byte, fill float64) bool {
 // CheckAround checks the pages that bbolt may merge with those of the path. A small branch may be merged once more.
 func (g *Guard) CheckAround(fill float64) bool {
 	g.aroundChecked = true
+	g.checked.mayMerge = true
 	for level := g.cursor.depth; level > 0; level-- {
 		for _, by := range [...]int{-1, 1} {
 			for c := g.cursor; ; {
@@ -171,7 +172,7 @@ func (g *Guard) check(c *Cursor, level int) bool {
 		if i == 0 && g.leaf != nil { // The root was checked with the first key.
 			continue
 		}
-		isKnownSound := i > 0 && g.checked.Has(p.ID())
+		isKnownSound := i > 0 && g.checked.sound.Has(p.ID())
 		if !isKnownSound && !p.sound(0) {
 			return false
 		}
@@ -179,7 +180,7 @@ func (g *Guard) check(c *Cursor, level int) bool {
 		if _, limit := c.bounds(i); i > 0 && !Below(p.Key(p.Count()-1), limit) {
 			return false
 		}
-		g.checked.Add(p.ID(), 1)
+		g.checked.add(p, i == 0)
 	}
 	return true
 }
