@@ -26,11 +26,26 @@ func (m *mount) startCall(fn func() error) *kernelCall {
 	m.wait.Go(func() {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
+		before := blockRoutineSignals()
+		defer unix.PthreadSigmask(unix.SIG_SETMASK, &before, nil)
 		c.thread.Store(uint32(unix.Gettid()))
 		c.err = fn()
 		close(c.done)
 	})
 	return c
+}
+
+// blockRoutineSignals keeps from this thread the signals that the process survives, and returns the thread's former mask.
+//
+// After a signal, a thread that waits for a FUSE reply goes on waiting in the state D (request_wait_answer in Linux's fs/fuse/dev.c).
+// It would then count as blocked on a lock.
+func blockRoutineSignals() (before unix.Sigset_t) {
+	var routine unix.Sigset_t
+	for _, signal := range [...]unix.Signal{unix.SIGURG, unix.SIGPROF, unix.SIGCHLD, unix.SIGHUP, unix.SIGINT, unix.SIGTERM} {
+		routine.Val[0] |= 1 << (signal - 1)
+	}
+	_ = unix.PthreadSigmask(unix.SIG_BLOCK, &routine, &before) // The arguments are valid.
+	return before
 }
 
 // startBoundedCall is startCall if slots has room, and else returns nil.

@@ -257,11 +257,11 @@ func (n *Names) revalidate(root int, at dirName, node uint64, fileType uint32) e
 			for e.lookups.Load() == 0 { // Another thread may have refreshed the directory's attributes before this one needed them.
 				e.retried.Store(false)
 				n.invalidateAttrs(at.parent)
-				fd, err := unix.Openat(parent, at.name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-				if err != nil {
+				// An open could sleep while the table of descriptors grows, and would then count as blocked.
+				const walkOnly = unix.AT_SYMLINK_NOFOLLOW | unix.AT_NO_AUTOMOUNT | unix.AT_STATX_DONT_SYNC
+				if err := unix.Statx(parent, at.name, walkOnly, 0, new(unix.Statx_t)); err != nil {
 					return err
 				}
-				_ = unix.Close(fd)
 			}
 			return nil
 		})
