@@ -296,6 +296,22 @@ func (o *OSP) prove(ctx context.Context) error {
 	return err
 }
 
+// SavePosition fetches the OST's position, and returns when the MDT has it on disk. A rollback to an earlier state is noticed from then on.
+// It saves nothing of an OST that has restarted since the last exchange, or is outdated.
+func (o *OSP) SavePosition(ctx context.Context) error {
+	if !o.mayProve() {
+		return nil
+	}
+	reply, err := o.sendProve(ctx, &wirepb.ProveRequest{})
+	if err != nil {
+		return err
+	}
+	if reply.Rollback != 0 || !o.set.positions.advance(o.index, incarnation.FromWire(reply.Ost)) {
+		return nil
+	}
+	return o.set.positions.save(ctx)
+}
+
 // seeLastPosition notes a position outside proveLoop. It admits nothing: the incarnation must be the stored one, and current.
 func (o *OSP) seeLastPosition(at incarnation.Position) {
 	if o.set.positions == nil || o.proofs.outdated.Load() {

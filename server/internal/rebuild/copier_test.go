@@ -9,6 +9,10 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/osp"
 )
 
 // beginCopy makes a file's second copy Syncing, and returns the pass that fills it.
@@ -33,6 +37,31 @@ func TestCopierSendsOnlyBlocksThatDiffer(t *testing.T) {
 		}
 		if n := b.copier.counters.copied.Load(); n != blockBytes+4 {
 			t.Errorf("%d bytes were copied, want one block and the tail", n)
+		}
+	})
+}
+
+// No time passes in this test, so no routine exchange of positions tells the MDT of the pass.
+func TestRollbackOverAConfirmedPassIsNoticed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newProvingTestbed(t, &osp.Proving{Enabled: func() bool { return true }})
+		f := b.create(mirrored(2))
+		copies := b.copies(f)
+		target := b.osts.link(copies[1].OST)
+		b.write(f, copies[1], 0, []byte("wrong"))
+		b.must(target.commit())
+		var before wirepb.ProveReply
+		b.must(target.do(&rpc.Request{Op: wire.OpProve, Body: new(wirepb.ProveRequest), Reply: &before}))
+		isOutdated := func() bool { return b.objects.IsSuperseded(target.Index(), []*wirepb.Position{before.Ost}) }
+		if isOutdated() {
+			t.Fatal("the OST's present state counts as outdated")
+		}
+		p := b.beginCopy(f)
+		b.must(p.run(t.Context()))
+		_, err := b.copier.confirm([]*pass{p})
+		b.must(err)
+		if !isOutdated() {
+			t.Error("the OST's state before the pass counts as current")
 		}
 	})
 }

@@ -55,16 +55,21 @@ type link struct {
 
 // do sends a request.
 func (l *link) do(r *rpc.Request) error {
+	return l.whileUp(r.Op, func(ctx context.Context) error { return l.Do(ctx, r) })
+}
+
+// whileUp calls send with a context that ends after requestTime, or when the OST goes down.
+func (l *link) whileUp(op wire.Op, send func(context.Context) error) error {
 	l.mu.Lock()
 	online := l.online
 	l.mu.Unlock()
 	if online != nil {
 		ctx, cancel := context.WithTimeout(online, requestTime)
 		defer cancel()
-		if err := l.Do(ctx, r); err == nil {
+		if err := send(ctx); err == nil {
 			return nil
 		} else if online.Err() == nil {
-			return fmt.Errorf("%v at %s: %w", r.Op, l.Name(), err)
+			return fmt.Errorf("%v at %s: %w", op, l.Name(), err)
 		}
 	}
 	return fmt.Errorf("%s is down", l.Name())
@@ -117,7 +122,7 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
-// commit waits until all that the OST has done before the call is on disk. Concurrent calls share requests.
+// commit waits until all that the OST has done before the call is on disk, and the MDT has stored that. Concurrent calls share requests.
 func (l *link) commit() error {
 	sent := l.commits.Load() // Before the wait: any commit that is sent from now on serves this call.
 	l.commitMu.Lock()
@@ -126,6 +131,9 @@ func (l *link) commit() error {
 		l.gather()
 		l.commits.Add(1) // Before the request: a caller that arrives later must not rely on it.
 		_, _, l.commitErr = l.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_COMMIT})
+		if l.commitErr == nil { // No client has seen the healer's writes, so only the MDT can notice that a rollback has undone them.
+			l.commitErr = l.whileUp(wire.OpProve, l.SavePosition)
+		}
 	}
 	return l.commitErr
 }

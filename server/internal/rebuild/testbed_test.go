@@ -36,6 +36,8 @@ type testbed struct {
 	net        *rpc.Pipe
 	log        eventLog
 	ostDevices []*memdev.Device
+	// proving is nil unless the MDT is to keep the positions of the OSTs.
+	proving *osp.Proving
 
 	// These are of the present start of the MDT.
 	starts  byte
@@ -60,8 +62,10 @@ func mdtSpecs() []store.Spec {
 	return slices.Concat(target.Specs(), []store.Spec{Spec()}, osp.Specs(), mdt.Specs())
 }
 
-func newTestbed(t *testing.T) *testbed {
-	b := &testbed{t: t, net: rpc.NewPipe(), log: eventLog{slog.New(slog.DiscardHandler), stats.NewRegistry()}}
+func newTestbed(t *testing.T) *testbed { return newProvingTestbed(t, nil) }
+
+func newProvingTestbed(t *testing.T, proving *osp.Proving) *testbed {
+	b := &testbed{t: t, net: rpc.NewPipe(), log: eventLog{slog.New(slog.DiscardHandler), stats.NewRegistry()}, proving: proving}
 	for i := range layout.OSTIndex(3) {
 		device := b.newDevice(ost.Specs())
 		name := osp.TargetName("strake", i)
@@ -131,7 +135,7 @@ func (b *testbed) startMDT(device *memdev.Device) {
 	journal := &Journal{Device: device, Table: store.Table(len(target.Specs())), Writable: func() bool { return true }}
 	objects := osp.New(osp.Options{
 		Device: device, Tables: osp.TablesAt(journal.Table + 1), FSName: "strake", Name: testMDT,
-		Transport: b.net, UUID: [16]byte{1, b.starts}, Peer: "mds", Log: b.log.Logger,
+		Transport: b.net, UUID: [16]byte{1, b.starts}, Peer: "mds", Log: b.log.Logger, Proving: b.proving,
 	})
 	m, err := mdt.New(mdt.Options{
 		Name: testMDT, FSName: "strake", Device: device, Clients: 0, Slots: 1,
@@ -147,6 +151,7 @@ func (b *testbed) startMDT(device *memdev.Device) {
 		objects.SetLocation(i, osp.Location{Host: name})
 		b.must(objects.SetOST(i, []string{name}, true))
 	}
+	objects.Configured()
 	b.must(objects.Ready(ctx))
 	synctest.Wait()
 
