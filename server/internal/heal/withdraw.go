@@ -135,7 +135,7 @@ func (w *withdrawal) uses(l *layout.Layout) bool {
 
 // withdraw takes one file's objects on the OST out of use.
 func (w *withdrawal) withdraw(ctx context.Context, f fid.FID) error {
-	file, err := w.files.File(f)
+	file, err := w.forgetResyncs(ctx, f)
 	if err == nil {
 		file, err = w.markStale(ctx, file)
 	}
@@ -157,6 +157,37 @@ func (w *withdrawal) withdraw(ctx context.Context, f fid.FID) error {
 		}
 	}
 	return nil
+}
+
+// forgetResyncs clears Since of the file's copies on the OST, and returns the file. The rollback may have undone their last resynchronisation,
+// so Since must not make them an mdd.Witness. Only the MDT reads Since, so no layout is recalled.
+func (w *withdrawal) forgetResyncs(ctx context.Context, f fid.FID) (*File, error) {
+	if file, err := w.files.File(f); err != nil || !w.clearSince(&file.Layout) {
+		return file, err
+	}
+	o := w.files.ops.Own()
+	defer o.End()
+	var n record.Inode
+	file, err := w.files.lock(ctx, o, f, keepLayouts, &n)
+	if err != nil {
+		return nil, err
+	}
+	w.clearSince(&file.Layout)
+	putLayout(&o.Txn, &n, &file.Layout)
+	return file, w.files.publish(o, f)
+}
+
+// clearSince is forgetResyncs for a layout in memory. It reports whether that has changed.
+func (w *withdrawal) clearSince(l *layout.Layout) (changed bool) {
+	for _, component := range l.Components {
+		for i := range component.Copies {
+			if c := &component.Copies[i]; c.OST == w.OST && c.Since != 0 {
+				c.Since = 0
+				changed = true
+			}
+		}
+	}
+	return changed
 }
 
 // dispensable reports whether each stripe that the OST has in sync is in sync on a current OST too. One that is down
@@ -194,7 +225,6 @@ func (w *withdrawal) markStale(ctx context.Context, file *File) (*File, error) {
 			for i := range component.Copies {
 				if c := &component.Copies[i]; c.OST == w.OST {
 					c.State = layout.Stale
-					c.Since = 0 // The rollback may have undone the copy's last resynchronisation: see mdd.Witness.
 				}
 			}
 		}
