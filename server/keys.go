@@ -232,11 +232,22 @@ func (n *Node) followKeys(ctx context.Context) {
 		if n.group().Replicated() && min(stored, t.guard.Credential().Stage()) < t.guard.Stage() {
 			stored = max(stored, n.storeSecret(ctx))
 		}
+		if m := n.mds.Load(); m != nil && m.mgs != nil && m.hasLateFollower() {
+			m.mgs.ExpectReconnects()
+		}
 		select {
 		case <-cadence.Next(time.Second):
 		case <-ctx.Done():
 		}
 	}
+}
+
+// hasLateFollower reports whether a replica that is up has yet to connect anew for the new keys: see storeSecret.
+func (m *mds) hasLateFollower() bool {
+	stage := m.n.trust.guard.Stage()
+	return stage.Rotating() && slices.ContainsFunc(m.n.Replicas().Replicas, func(r membership.Replica) bool {
+		return r.Role != membership.Down && r.Node != m.n.group().Name() && auth.Stage(r.KeyStage) < stage
+	})
 }
 
 // storeSecret returns the stage that the replica's identity has afterwards, or 0 if that must be tried again.

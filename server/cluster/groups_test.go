@@ -1,6 +1,8 @@
 package cluster_test
 
 import (
+	"context"
+	"encoding/json"
 	"bytes"
 	"fmt"
 	"os"
@@ -281,6 +283,36 @@ func TestKeysAndEvictionsReachAllMDTs(t *testing.T) {
 	if err != nil || !slices.Equal(results, []command.Evicted{{Target: "strake-MDT0001"}}) {
 		t.Errorf("the eviction gives %+v, %v", results, err)
 	}
+}
+
+// A follower connects anew for new keys only when it has no request at the leader, which may be long after the rotation.
+func TestLateReconnectForNewKeysIsNoOutage(t *testing.T) {
+	const longerThanReturnTime = 11 * time.Second
+	g := newGroups(t)
+	g.add("0b")
+	late := g.mds("0c")
+	late.Config.Targets = append(late.Config.Targets, config.Target{Kind: config.OST, Dir: filepath.Join(g.base, "ost")})
+	late.start()
+	g.awaitSound("0c")
+	home := g.nodes["0a"].running()
+	until(t, "the second OST", func() bool { return g.nodes["0a"].countParams("osp.*.state", "up") == 2 })
+	home.HandleAtLeader("rotate_slowly", func(ctx context.Context, _ json.RawMessage) (any, error) {
+		_, err := home.Obey(ctx, &auth.Order{Verb: auth.VerbRotate})
+		time.Sleep(longerThanReturnTime)
+		return nil, err
+	})
+	must(t, late.running().AskLeader(t.Context(), "rotate_slowly", nil, nil))
+	until(t, "the new keys at all replicas", func() bool {
+		caughtUp := len(g.obey(auth.Order{Verb: auth.VerbKeys}).Keys.Replicas) == 0
+		view, err := home.View(t.Context())
+		must(t, err)
+		for _, target := range view.Targets {
+			if string(target.State) == "disconnected" {
+				t.Fatalf("a target counts as down: %v", target)
+			}
+		}
+		return caughtUp
+	})
 }
 
 func TestReplicaOfAFurtherMDTSharesItsProcessWithAnOST(t *testing.T) {
