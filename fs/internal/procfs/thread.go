@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 
@@ -115,8 +116,19 @@ func (p *FS) ShowsThreads() bool {
 
 // WaitsForDentry reports whether a blocked thread waits for another thread's lookup of a name.
 func (p *FS) WaitsForDentry(thread uint32) bool {
-	function, _ := p.Read(thread, "wchan")
-	return bytes.HasPrefix(function, []byte("d_alloc_parallel")) || bytes.HasPrefix(function, []byte("d_wait_lookup"))
+	return p.sleepsIn(thread, "d_alloc_parallel", "d_wait_lookup")
+}
+
+// WaitsToLookUp reports whether a blocked thread is known to wait in the lookup of a name for which the kernel has no valid dentry.
+// The compiler may have inlined lookup_slow into walk_component.
+func (p *FS) WaitsToLookUp(thread uint32) bool {
+	return p.sleepsIn(thread, "lookup_slow", "walk_component", "fuse_lock_inode") || p.WaitsForDentry(thread)
+}
+
+// sleepsIn reports whether a thread sleeps in one of some functions of the kernel. The compiler may have added a suffix to the name.
+func (p *FS) sleepsIn(thread uint32, functions ...string) bool {
+	at, _ := p.Read(thread, "wchan")
+	return slices.ContainsFunc(functions, func(name string) bool { return bytes.HasPrefix(at, []byte(name)) })
 }
 
 // Dying reports whether a thread is gone or has SIGKILL pending: the kernel turns every fatal signal into that. known is false for a thread that

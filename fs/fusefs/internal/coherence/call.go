@@ -97,6 +97,17 @@ func (m *mount) awaitCall(c *kernelCall, patience time.Duration) (returned bool)
 	return closed(c.done)
 }
 
+// awaitWalk is awaitCall for a walk to a name. It reports false at once if the walk waits to look the name up. A walk can also sleep for
+// memory, so any other sleep counts only after patience. It must count in the end, since not every kernel names the function that sleeps.
+func (m *mount) awaitWalk(c *kernelCall, patience time.Duration) (returned bool) {
+	for began := time.Now(); !m.awaitCall(c, notifyWait); {
+		if m.proc.WaitsToLookUp(c.thread.Load()) || time.Since(began) > patience {
+			return closed(c.done)
+		}
+	}
+	return true
+}
+
 func closed(c <-chan struct{}) bool {
 	select {
 	case <-c:

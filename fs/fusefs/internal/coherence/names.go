@@ -27,6 +27,8 @@ import (
 const (
 	// notifyWait is how long a notification is given before the name is expired by handle.
 	notifyWait = 5 * time.Millisecond
+	// walkPatience is how long the expiry of a name waits for a walk that sleeps for an unknown reason.
+	walkPatience = time.Second
 	// notificationsMax bounds the notifications that wait in the kernel.
 	notificationsMax = 64
 )
@@ -268,7 +270,7 @@ func (n *Names) revalidate(root int, at dirName, node uint64, fileType uint32) e
 	})
 	// The walk blocks on the directory's lock only if the kernel has no such dentry.
 	defer e.abandoned.Store(true)
-	if !n.awaitCall(call, notifyWait) || errors.Is(call.err, unix.ENOENT) {
+	if !n.awaitWalk(call, walkPatience) || errors.Is(call.err, unix.ENOENT) {
 		return nil
 	}
 	return call.err

@@ -1,0 +1,42 @@
+package coherence
+
+import (
+	"syscall"
+	"testing"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/fs/internal/procfs"
+)
+
+// sleepUninterruptibly keeps its thread in the state D, in which the parent of a vfork waits for the child.
+//
+//go:norace
+func sleepUninterruptibly(d time.Duration) error {
+	span := unix.NsecToTimespec(int64(d))
+	child, _, errno := syscall.RawSyscall(unix.SYS_CLONE, unix.CLONE_VFORK|uintptr(unix.SIGCHLD), 0, 0)
+	if errno != 0 {
+		return errno
+	}
+	if child == 0 { // The child has no Go runtime.
+		_, _, _ = syscall.RawSyscall(unix.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&span)), 0, 0)
+		_, _, _ = syscall.RawSyscall(unix.SYS_EXIT_GROUP, 0, 0, 0)
+	}
+	_, err := unix.Wait4(int(child), nil, 0, nil)
+	return err
+}
+
+// A walk that sleeps in memory reclaim still reaches the name's dentry. Giving it up would leave a stale name in the kernel.
+func TestWalkThatSleepsForNoLockIsAwaited(t *testing.T) {
+	m := &mount{proc: procfs.Mount()}
+	defer m.proc.Close()
+	call := m.startCall(func() error { return sleepUninterruptibly(200 * time.Millisecond) })
+	if !m.awaitWalk(call, time.Hour) {
+		t.Error("the walk counts as blocked on a lock")
+	}
+	if <-call.done; call.err != nil {
+		t.Fatal(call.err)
+	}
+}
