@@ -158,6 +158,7 @@ type invalidation struct {
 }
 
 // beginLocked takes those of some parts from n that the kernel may still have. The caller passes the result to invalidate.
+// Precondition: the names are still in the table, so that a rename finds each either there or among the recalled ones.
 func (l *kernelLink) beginLocked(n *inode, parts kernelParts, names []link) invalidation {
 	v := invalidation{fid: n.fid, names: names, parts: n.inKernel & parts, allowedAt: n.allowedAt}
 	n.inKernel &^= parts
@@ -166,7 +167,7 @@ func (l *kernelLink) beginLocked(n *inode, parts kernelParts, names []link) inva
 		v.parts = 0
 	}
 	v.recent = !n.unlinked && age < ReplyTime
-	l.recalled.add(v) // Under n.mu, so that a rename finds each name with its inode or among the recalled ones.
+	l.recalled.add(v)
 	return v
 }
 

@@ -71,9 +71,8 @@ func (c *Cache) Removed(h HiddenName) {
 // Renamed follows a rename that the MDT has made. It may wait for the kernel.
 // Precondition: as for Removed, for both directories.
 func (c *Cache) Renamed(source, dest HiddenName, out *mdc.Renamed, exchange bool) {
-	// A lookup during the request may have given a name to another inode. That one's epoch differs, so its new name stays hidden.
-	source.inode = c.inodes.hide(source.entry).inode
-	dest.inode = c.inodes.hide(dest.entry).inode
+	c.hideAgain(&source)
+	c.hideAgain(&dest)
 	// The old names expire before any inode gets its new one. A recall of a new name, under which the kernel still has the other inode,
 	// removes that dentry. Nothing can expire the dentry then, and the kernel's rename puts it back with its timeout.
 	c.kernel.expireIfLinked(source, &out.Moved)
@@ -90,6 +89,22 @@ func (c *Cache) Renamed(source, dest HiddenName, out *mdc.Renamed, exchange bool
 	c.kernel.expireIfRecalled(source.entry)
 	if exchange {
 		c.kernel.expireIfRecalled(dest.entry)
+	}
+}
+
+// hideAgain follows a lookup that has given a name to another inode during the request. That one's epoch differs, so its new name stays hidden.
+// The dentry of the former inode expires, since no recall would know where the rename has moved it.
+func (c *Cache) hideAgain(h *HiddenName) {
+	former := h.inode
+	h.inode = c.inodes.hide(h.entry).inode
+	if former == nil || former == h.inode {
+		return
+	}
+	former.mu.Lock()
+	isNotRecalled := former.linkLocked(h.entry) >= 0
+	former.mu.Unlock()
+	if isNotRecalled {
+		c.kernel.expire(h.entry, former.fid)
 	}
 }
 

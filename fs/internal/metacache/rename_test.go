@@ -2,7 +2,9 @@ package metacache
 
 import (
 	"slices"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
@@ -102,5 +104,44 @@ func TestExchangeExpiresARecalledNameBeforeAnotherInodeGetsIt(t *testing.T) {
 	c.Revoke(two, Wanted, true)
 	if !k.expired[there.name] {
 		t.Errorf("the dentry of the recalled file keeps its timeout; expired are %v", k.expired)
+	}
+}
+
+// A rename looks for a name's inode without a mutex. Until the name is among the recalled ones, it must find the inode and wait for that.
+func TestRecalledNameIsNeverOutOfARenamesSight(t *testing.T) {
+	c := newCache()
+	c.keep(&Request{at: c.changes.now()}, lookedUp(one), false, here)
+	if cached, _ := c.Allow(&attr.Attr{FID: one, Mode: attr.TypeFile, Nlink: 1}, here.parent, here.name); !cached {
+		t.Fatal("the kernel may not cache the name")
+	}
+	var recall sync.WaitGroup
+	defer recall.Wait()
+	c.kernel.recalled.mu.Lock()
+	defer c.kernel.recalled.mu.Unlock()
+	recall.Go(func() { c.Revoke(one, Wanted, true) })
+	time.Sleep(20 * time.Millisecond) // The recall gets as far as it can.
+	if c.inodes.byName(here) == nil {
+		t.Error("the name is neither with its inode nor among the recalled ones")
+	}
+}
+
+// A lookup that the kernel has not asked for can see an exchange before its reply. The kernel then still has the old dentries.
+func TestExchangeExpiresNamesThatALookupHasOvertaken(t *testing.T) {
+	c := newCache()
+	k := &exchangingKernel{dentries: map[string]fid.FID{here.name: one, there.name: two}, expired: map[string]bool{}}
+	c.SetKernel(k)
+	out := mdc.Renamed{Moved: attr.Attr{FID: one, Mode: attr.TypeFile, Nlink: 1}, Target: attr.Attr{FID: two, Mode: attr.TypeFile, Nlink: 1}}
+	for e, a := range map[name]*attr.Attr{here: &out.Moved, there: &out.Target} {
+		c.keep(&Request{at: c.changes.now()}, lookedUp(a.FID), false, e)
+		if cached, _ := c.Allow(a, e.parent, e.name); !cached {
+			t.Fatal("the kernel may not cache the name")
+		}
+	}
+	from, to := c.inodes.hide(here), c.inodes.hide(there)
+	c.keep(&Request{at: c.changes.now()}, lookedUp(two), false, here)
+	c.keep(&Request{at: c.changes.now()}, lookedUp(one), false, there)
+	c.Renamed(from, to, &out, true)
+	if !k.expired[here.name] || !k.expired[there.name] {
+		t.Errorf("a dentry keeps its timeout under a name that its inode lacks; expired are %v", k.expired)
 	}
 }

@@ -46,13 +46,13 @@ func (c *Cache) Revoke(f fid.FID, bits ldlm.Bits, recalled bool) (handle uint64)
 	if bits&ldlm.Lookup != 0 {
 		names = n.names
 		n.names = nil
-		c.inodes.unindexLocked(n, names)
 		lost |= kernelEntry
 	}
 	if bits&(attrBits|ldlm.Xattr) != 0 {
 		lost |= kernelAttr | kernelSize
 	}
 	inKernel := c.kernel.beginLocked(n, lost, names)
+	c.inodes.unindexLocked(n, names)
 	empty := n.held == 0
 	n.mu.Unlock()
 
@@ -135,10 +135,10 @@ func (c *Cache) Forget(mdt *lmv.MDT, beforeKernel func()) {
 		}
 		n.mu.Lock()
 		c.Opens.takeLocked(n) // The MDT has lost the handle, so there is nothing to close.
-		c.inodes.unindexLocked(n, n.names)
 		if v := c.kernel.beginLocked(n, kernelAll, n.names); v.parts != 0 {
 			inKernel = append(inKernel, v)
 		}
+		c.inodes.unindexLocked(n, n.names)
 		n.names = nil
 		c.forgetEntriesLocked(n)
 		n.loseLocked(ldlm.Full|n.held, c.inodes.nextEpoch())
