@@ -1,9 +1,9 @@
 package cluster_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
-	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
