@@ -92,8 +92,8 @@ func (c *Cache) Renamed(source, dest HiddenName, out *mdc.Renamed, exchange bool
 	}
 }
 
-// hideAgain follows a lookup that has given a name to another inode during the request. That one's epoch differs, so its new name stays hidden.
-// The dentry of the former inode expires, since no recall would know where the rename has moved it.
+// hideAgain sets h.inode to what the name leads to now. A lookup during the request may have given the name to another inode. The epoch of
+// that inode differs from h.epoch, so move keeps its new name hidden. The former inode's dentry expires: no recall would know its new name.
 func (c *Cache) hideAgain(h *HiddenName) {
 	former := h.inode
 	h.inode = c.inodes.hide(h.entry).inode

@@ -97,15 +97,25 @@ func (m *mount) awaitCall(c *kernelCall, patience time.Duration) (returned bool)
 	return closed(c.done)
 }
 
-// awaitWalk is awaitCall for a walk to a name. It reports false at once if the walk waits to look the name up. A walk can also sleep for
-// memory, so any other sleep counts only after patience. It must count in the end, since not every kernel names the function that sleeps.
+// awaitWalk waits until a walk to a name has returned, and reports false if the walk waits to look the name up. A walk can also sleep for memory,
+// so any other sleep counts only when it has lasted for patience. It must count in the end, since not every kernel names the function that sleeps.
 func (m *mount) awaitWalk(c *kernelCall, patience time.Duration) (returned bool) {
-	for began := time.Now(); !m.awaitCall(c, notifyWait); {
-		if m.proc.WaitsToLookUp(c.thread.Load()) || time.Since(began) > patience {
-			return closed(c.done)
+	awake := time.Now()
+	_ = poll(context.Background(), c.done, func() bool {
+		if !m.blocked(c) {
+			awake = time.Now()
+			return false
 		}
-	}
-	return true
+		asleep := time.Since(awake)
+		if asleep > notifyWait && m.proc.WaitsToLookUp(c.thread.Load()) {
+			return true
+		}
+		if asleep > patience {
+			m.fallbacks[fallbackWalkAsleep].Inc()
+		}
+		return asleep > patience
+	})
+	return closed(c.done)
 }
 
 func closed(c <-chan struct{}) bool {

@@ -1,6 +1,7 @@
 package coherence
 
 import (
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/internal/procfs"
+	"github.com/strakefs/strake/fs/stats"
 )
 
 // sleepUninterruptibly keeps its thread in the state D, in which the parent of a vfork waits for the child.
@@ -38,5 +40,23 @@ func TestWalkThatSleepsForNoLockIsAwaited(t *testing.T) {
 	}
 	if <-call.done; call.err != nil {
 		t.Fatal(call.err)
+	}
+}
+
+func TestWalkThatSleepsForLongCountsAsBlocked(t *testing.T) {
+	m := &mount{proc: procfs.Mount()}
+	defer m.proc.Close()
+	m.fallbacks[fallbackWalkAsleep] = new(stats.Tally)
+	var stop atomic.Bool
+	defer m.wait.Wait()
+	defer stop.Store(true)
+	call := m.startCall(func() (err error) {
+		for err == nil && !stop.Load() {
+			err = sleepUninterruptibly(100 * time.Millisecond)
+		}
+		return err
+	})
+	if m.awaitWalk(call, 10*time.Millisecond) {
+		t.Errorf("the walk has returned %v", call.err)
 	}
 }

@@ -34,6 +34,8 @@ const (
 	fallbackThreadNotRun
 	// fallbackListingLate: a cached listing was left to be dropped later, because its reader keeps the first page locked.
 	fallbackListingLate
+	// fallbackWalkAsleep: the walk that expires a name has slept for walkPatience, and counts as blocked on the directory's lock.
+	fallbackWalkAsleep
 	fallbackCount
 )
 
@@ -42,7 +44,7 @@ var fallbackNames = [fallbackCount]string{
 	fallbackSizeDeferred: "size_deferred", fallbackInodeLockBusy: "inode_lock_busy", fallbackReadRefused: "read_refused",
 	fallbackWriteRefused: "write_refused", fallbackPageLocked: "page_locked", fallbackPagesLate: "pages_late",
 	fallbackAppendUnlocked: "append_unlocked", fallbackReadAheadEnded: "read_ahead_ended", fallbackPauseExpired: "pause_expired",
-	fallbackThreadNotRun: "thread_not_run", fallbackListingLate: "listing_late",
+	fallbackThreadNotRun: "thread_not_run", fallbackListingLate: "listing_late", fallbackWalkAsleep: "walk_asleep",
 }
 
 // fallbacks are the rows of a mount's fallback_stats.
