@@ -195,6 +195,25 @@ func (p *positions) save(ctx context.Context) error {
 		return err
 	}
 	defer p.turn.Release(1)
+	return p.saveInTurn(ctx)
+}
+
+// saveOf is save, unless an OST's position as it is now is stored by the time that the call has its turn. Concurrent calls so share a commit.
+func (p *positions) saveOf(ctx context.Context, ost layout.OSTIndex) error {
+	p.mu.Lock()
+	want := p.seen[ost]
+	p.mu.Unlock()
+	if err := p.turn.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer p.turn.Release(1)
+	if _, stored := p.committed(ost); stored.Incarnation == want.Incarnation && stored.Committed >= want.Committed {
+		return nil
+	}
+	return p.saveInTurn(ctx)
+}
+
+func (p *positions) saveInTurn(ctx context.Context) error {
 	p.mu.Lock()
 	changed := maps.Clone(p.seen)
 	maps.DeleteFunc(changed, func(ost layout.OSTIndex, at ostPosition) bool { return p.stored[ost] == at })

@@ -297,7 +297,7 @@ func (o *OSP) prove(ctx context.Context) error {
 }
 
 // SavePosition fetches the OST's position, and returns when the MDT has it on disk. A rollback to an earlier state is noticed from then on.
-// It saves nothing of an OST that has restarted since the last exchange, or is outdated.
+// It saves nothing if the OST has restarted since the last exchange, is outdated or is too old for positions, or if the MDT stores none yet.
 func (o *OSP) SavePosition(ctx context.Context) error {
 	if !o.mayProve() {
 		return nil
@@ -309,7 +309,7 @@ func (o *OSP) SavePosition(ctx context.Context) error {
 	if reply.Rollback != 0 || !o.set.positions.advance(o.index, incarnation.FromWire(reply.Ost)) {
 		return nil
 	}
-	return o.set.positions.save(ctx)
+	return o.set.positions.saveOf(ctx, o.index)
 }
 
 // seeLastPosition notes a position outside proveLoop. It admits nothing: the incarnation must be the stored one, and current.

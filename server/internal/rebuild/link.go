@@ -122,7 +122,7 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
-// commit waits until all that the OST has done before the call is on disk, and the MDT has stored that. Concurrent calls share requests.
+// commit waits until all that the OST has done before the call is on disk, and saves the OST's position. Concurrent calls share requests.
 func (l *link) commit() error {
 	sent := l.commits.Load() // Before the wait: any commit that is sent from now on serves this call.
 	l.commitMu.Lock()
