@@ -99,7 +99,10 @@ func (w *withdrawal) scan(ctx context.Context) error {
 			} else if w.uses(&l) {
 				all.Go(func() error { return w.withdraw(ctx, f) })
 			}
-		case hasSnapshots && l.Decode(n.Layout) == nil && l.HasCopies() && w.uses(&l):
+		case l.Decode(n.Layout) != nil:
+		case w.isBeingFilled(&l):
+			all.Go(func() error { return w.withdraw(ctx, f) })
+		case hasSnapshots && l.HasCopies() && w.uses(&l):
 			all.Go(func() error { return w.queueHistory(ctx, f) })
 		}
 		return true
@@ -124,6 +127,17 @@ func (w *withdrawal) mayHaveChanged(n *record.Inode) bool {
 	return beingWritten || w.Baseline == 0 || n.Content.Transno > w.Baseline
 }
 
+// isBeingFilled reports whether the healer writes one of the file's objects on the OST. It may have finished before the rollback, and
+// only be waiting to change the layout.
+func (w *withdrawal) isBeingFilled(l *layout.Layout) bool {
+	for c := range l.Objects {
+		if c.OST == w.OST && c.State == layout.Syncing {
+			return true
+		}
+	}
+	return false
+}
+
 func (w *withdrawal) uses(l *layout.Layout) bool {
 	for c := range l.Objects {
 		if c.OST == w.OST {
@@ -135,7 +149,7 @@ func (w *withdrawal) uses(l *layout.Layout) bool {
 
 // withdraw takes one file's objects on the OST out of use.
 func (w *withdrawal) withdraw(ctx context.Context, f fid.FID) error {
-	file, err := w.forgetResyncs(ctx, f)
+	file, err := w.files.ForgetResyncs(ctx, f, w.OST)
 	if err == nil {
 		file, err = w.markStale(ctx, file)
 	}
@@ -159,29 +173,30 @@ func (w *withdrawal) withdraw(ctx context.Context, f fid.FID) error {
 	return nil
 }
 
-// forgetResyncs clears Since of the file's copies on the OST, and returns the file. The rollback may have undone their last resynchronisation,
-// so Since must not make them an mdd.Witness. Only the MDT reads Since, so no layout is recalled.
-func (w *withdrawal) forgetResyncs(ctx context.Context, f fid.FID) (*File, error) {
-	if file, err := w.files.File(f); err != nil || !w.clearSince(&file.Layout) {
+// ForgetResyncs clears Since of a file's copies on a rolled-back OST that are out of sync, and returns the file. The rollback may have undone
+// their last resynchronisation, so Since must not make them an mdd.Witness. A copy in sync keeps Since, which clients rely on: the OST refuses
+// that copy. No layout is recalled.
+func (g *Files) ForgetResyncs(ctx context.Context, f fid.FID, ost layout.OSTIndex) (*File, error) {
+	if file, err := g.File(f); err != nil || !clearSince(&file.Layout, ost) {
 		return file, err
 	}
-	o := w.files.ops.Own()
+	o := g.ops.Own()
 	defer o.End()
 	var n record.Inode
-	file, err := w.files.lock(ctx, o, f, keepLayouts, &n)
+	file, err := g.lock(ctx, o, f, keepLayouts, &n)
 	if err != nil {
 		return nil, err
 	}
-	w.clearSince(&file.Layout)
+	clearSince(&file.Layout, ost)
 	putLayout(&o.Txn, &n, &file.Layout)
-	return file, w.files.publish(o, f)
+	return file, g.publish(o, f)
 }
 
-// clearSince is forgetResyncs for a layout in memory. It reports whether that has changed.
-func (w *withdrawal) clearSince(l *layout.Layout) (changed bool) {
+// clearSince is ForgetResyncs for a layout in memory. It reports whether the layout has changed.
+func clearSince(l *layout.Layout, ost layout.OSTIndex) (changed bool) {
 	for _, component := range l.Components {
 		for i := range component.Copies {
-			if c := &component.Copies[i]; c.OST == w.OST && c.Since != 0 {
+			if c := &component.Copies[i]; c.OST == ost && c.State != layout.InSync && c.Since != 0 {
 				c.Since = 0
 				changed = true
 			}
@@ -228,6 +243,7 @@ func (w *withdrawal) markStale(ctx context.Context, file *File) (*File, error) {
 				}
 			}
 		}
+		clearSince(&file.Layout, w.OST)
 		return nil
 	})
 }

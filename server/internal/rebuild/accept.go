@@ -112,11 +112,15 @@ func (rs *restorer) decideOffer(ctx context.Context, l *link, objects []*wirepb.
 			offered := layout.Stripe{OST: l.Index(), Object: fid.ObjectID{Group: object.Group, ID: object.Id}}
 			rs.awaitOtherOSTs(waiting, f, offered.OST)
 			verb := wirepb.HealRequest_ACCEPT
-			if err := rs.keepNewest(ctx, f, offered); err != nil {
+			err := rs.keepNewest(ctx, f, offered)
+			if err == nil {
+				err = rs.forgetResyncs(ctx, f, offered.OST)
+			}
+			if err != nil {
 				rs.log.Warn("an outdated object stays refused", "fid", f.String(), "ost", l.Name(), "err", err)
 				verb = wirepb.HealRequest_DECLINE
 			}
-			_, _, err := l.heal(&wirepb.HealRequest{Verb: verb, Object: object})
+			_, _, err = l.heal(&wirepb.HealRequest{Verb: verb, Object: object})
 			rs.retryNow(f) // What has failed on the outdated object may succeed now.
 			return err
 		})
@@ -189,13 +193,25 @@ func (rs *restorer) keepNewest(ctx context.Context, f fid.FID, offered layout.St
 		}
 	}
 	for _, c := range copies {
-		if c.outdated && c.Stripe != offered {
-			if _, err := rs.send(c.Stripe, wirepb.HealRequest_ACCEPT); err != nil {
-				return err
-			}
+		if !c.outdated || c.Stripe == offered {
+			continue
+		}
+		if err := rs.forgetResyncs(ctx, f, c.OST); err != nil {
+			return err
+		}
+		if _, err := rs.send(c.Stripe, wirepb.HealRequest_ACCEPT); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// forgetResyncs comes before an outdated copy is served again. The copy may have gone out of sync since its OST began to refuse it.
+func (rs *restorer) forgetResyncs(ctx context.Context, f fid.FID, ost layout.OSTIndex) error {
+	if _, err := rs.files.ForgetResyncs(ctx, f, ost); err != nil {
+		return ignoreGone(err)
+	}
+	return rs.files.AwaitCommit(f)
 }
 
 // stripeOf returns all copies of the stripe that an object belongs to, and none if the layout lacks the object.
