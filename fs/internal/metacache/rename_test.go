@@ -84,18 +84,25 @@ func (k *exchangingKernel) DropEntries(f fid.FID, names []Entry, _ bool) {
 	}
 }
 
-// One of two exchanged files is being recalled. A recall of the other must not get its new name while the old dentry there has a timeout.
-func TestExchangeExpiresARecalledNameBeforeAnotherInodeGetsIt(t *testing.T) {
+// cacheBeforeExchange returns a cache whose kernel has the dentries here and there, and the MDT's reply to their exchange.
+func cacheBeforeExchange(t *testing.T, linksOfTarget uint32) (*Cache, *exchangingKernel, mdc.Renamed) {
+	t.Helper()
 	c := newCache()
 	k := &exchangingKernel{dentries: map[string]fid.FID{here.name: one, there.name: two}, expired: map[string]bool{}}
 	c.SetKernel(k)
-	out := mdc.Renamed{Moved: attr.Attr{FID: one, Mode: attr.TypeFile, Nlink: 1}, Target: attr.Attr{FID: two, Mode: attr.TypeFile, Nlink: 2}}
+	out := mdc.Renamed{Moved: attr.Attr{FID: one, Mode: attr.TypeFile, Nlink: 1}, Target: attr.Attr{FID: two, Mode: attr.TypeFile, Nlink: linksOfTarget}}
 	for e, a := range map[name]*attr.Attr{here: &out.Moved, there: &out.Target} {
 		c.keep(&Request{at: c.changes.now()}, lookedUp(a.FID), false, e)
 		if cached, _ := c.Allow(a, e.parent, e.name); !cached {
 			t.Fatal("the kernel may not cache the name")
 		}
 	}
+	return c, k, out
+}
+
+// One of two exchanged files is being recalled. A recall of the other must not get its new name while the old dentry there has a timeout.
+func TestExchangeExpiresARecalledNameBeforeAnotherInodeGetsIt(t *testing.T) {
+	c, k, out := cacheBeforeExchange(t, 2)
 	from, to := c.inodes.hide(here), c.inodes.hide(there)
 	k.before = []func(){
 		func() { c.Renamed(from, to, &out, true) },
@@ -127,16 +134,7 @@ func TestRecalledNameIsNeverOutOfARenamesSight(t *testing.T) {
 
 // A lookup that the kernel has not asked for can see an exchange before its reply. The kernel then still has the old dentries.
 func TestExchangeExpiresNamesThatALookupHasOvertaken(t *testing.T) {
-	c := newCache()
-	k := &exchangingKernel{dentries: map[string]fid.FID{here.name: one, there.name: two}, expired: map[string]bool{}}
-	c.SetKernel(k)
-	out := mdc.Renamed{Moved: attr.Attr{FID: one, Mode: attr.TypeFile, Nlink: 1}, Target: attr.Attr{FID: two, Mode: attr.TypeFile, Nlink: 1}}
-	for e, a := range map[name]*attr.Attr{here: &out.Moved, there: &out.Target} {
-		c.keep(&Request{at: c.changes.now()}, lookedUp(a.FID), false, e)
-		if cached, _ := c.Allow(a, e.parent, e.name); !cached {
-			t.Fatal("the kernel may not cache the name")
-		}
-	}
+	c, k, out := cacheBeforeExchange(t, 1)
 	from, to := c.inodes.hide(here), c.inodes.hide(there)
 	c.keep(&Request{at: c.changes.now()}, lookedUp(two), false, here)
 	c.keep(&Request{at: c.changes.now()}, lookedUp(one), false, there)
