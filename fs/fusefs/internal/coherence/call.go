@@ -100,13 +100,9 @@ func (m *mount) awaitCall(c *kernelCall, patience time.Duration) (returned bool)
 // awaitWalk waits until a walk to a name has returned, and reports false if the walk waits to look the name up. A walk can also sleep for memory,
 // so any other sleep counts only when it has lasted for patience. It must count in the end, since not every kernel names the function that sleeps.
 func (m *mount) awaitWalk(c *kernelCall, patience time.Duration) (returned bool) {
-	awake := time.Now()
+	var sleep sleepTimer
 	_ = poll(context.Background(), c.done, func() bool {
-		if !m.blocked(c) {
-			awake = time.Now()
-			return false
-		}
-		asleep := time.Since(awake)
+		asleep := sleep.look(m.blocked(c), time.Now())
 		if asleep > notifyWait && m.proc.WaitsToLookUp(c.thread.Load()) {
 			return true
 		}
@@ -116,6 +112,28 @@ func (m *mount) awaitWalk(c *kernelCall, patience time.Duration) (returned bool)
 		return asleep > patience
 	})
 	return closed(c.done)
+}
+
+// sleepTimer measures for how long looks at a thread have found it asleep.
+type sleepTimer struct {
+	last   time.Time // zero unless the last look has found the thread asleep
+	asleep time.Duration
+}
+
+// longestGap bounds what the time between two looks counts for. If the looking thread was held up, the other one may have run meanwhile.
+const longestGap = 25 * pollMost
+
+// look notes one look, and returns the length of the sleep so far.
+func (s *sleepTimer) look(blocked bool, now time.Time) time.Duration {
+	if !blocked {
+		*s = sleepTimer{}
+		return 0
+	}
+	if !s.last.IsZero() {
+		s.asleep += min(now.Sub(s.last), longestGap)
+	}
+	s.last = now
+	return s.asleep
 }
 
 func closed(c <-chan struct{}) bool {

@@ -60,3 +60,18 @@ func TestWalkThatSleepsForLongCountsAsBlocked(t *testing.T) {
 		t.Errorf("the walk has returned %v", call.err)
 	}
 }
+
+// The host stalls for a minute before each look, as a paused virtual machine does.
+func TestStallOfTheLookingThreadIsNoSleepOfTheWalk(t *testing.T) {
+	var sleep sleepTimer
+	now := time.Now()
+	for i, tt := range []struct {
+		blocked bool
+		want    time.Duration
+	}{{false, 0}, {true, 0}, {true, longestGap}, {true, 2 * longestGap}, {false, 0}, {true, 0}} {
+		now = now.Add(time.Minute)
+		if got := sleep.look(tt.blocked, now); got != tt.want {
+			t.Errorf("after look %d the walk has slept for %v, want %v", i, got, tt.want)
+		}
+	}
+}
