@@ -76,8 +76,9 @@ type Files struct {
 	watchers layoutWatchers
 	reserved copyReservations
 	// lastOwn has each file's newest own change other than Settle.
-	lastOwn mdop.LastChanges
-	hooks   atomic.Pointer[Hooks]
+	lastOwn   mdop.LastChanges
+	rollbacks rollbacks
+	hooks     atomic.Pointer[Hooks]
 }
 
 // Hooks is how the MDT calls the healer. Each may be nil.
@@ -135,7 +136,8 @@ type File struct {
 	// Cut is set by the edit of a Change that takes objects with data from the file. The change fails if a snapshot needs them.
 	Cut bool
 
-	readAt time.Time
+	readAt    time.Time
+	rollbacks rollbackCounts
 	// reattaching lets an edit add objects that were not reserved.
 	reattaching bool
 }
@@ -205,7 +207,7 @@ func (g *Files) read(t *mdd.Txn, f fid.FID, n *record.Inode) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	file := &File{Attr: n.Attr, DataID: n.DataID(), Writers: g.hasWriters(f), readAt: now}
+	file := &File{Attr: n.Attr, DataID: n.DataID(), Writers: g.hasWriters(f), readAt: now, rollbacks: g.rollbacks.load()}
 	file.OldClients = g.o.OldClients(f, layout.IsMirrored(n.Layout))
 	if watched {
 		file.Adopted = p.adopted

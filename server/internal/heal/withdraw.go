@@ -29,7 +29,8 @@ const (
 // withdrawal is one run of Files.Withdraw.
 type withdrawal struct {
 	osp.Rollback
-	files *Files
+	files        *Files
+	hasSnapshots bool
 	// stale and refused count files.
 	stale, refused atomic.Int64
 
@@ -43,7 +44,8 @@ type withdrawal struct {
 // and may be repeated. It fails while one of those is damaged: that file may have changed too, and may become
 // readable again.
 func (g *Files) Withdraw(ctx context.Context, r osp.Rollback) (stale, refused int64, err error) {
-	w := &withdrawal{Rollback: r, files: g}
+	w := &withdrawal{Rollback: r, files: g, hasSnapshots: g.ops.NS.Snapshots.List().Retains()}
+	g.rollbacks.note(r.OST) // Before the scan: see withdrawIfFilled.
 	// A swap or a split can hand an object to a file that the scan has passed.
 	stop := g.WatchChanges(w.noteMove)
 	defer stop()
@@ -88,7 +90,6 @@ func (w *withdrawal) scan(ctx context.Context) error {
 	var l layout.Layout
 	var undecodable error
 	inodes := w.files.ops.NS.ScanUsers([]layout.OSTIndex{w.OST}, fid.FID{})
-	hasSnapshots := w.files.ops.NS.Snapshots.List().Retains()
 	err := inodes.Each(ctx, func(n *record.Inode) bool {
 		f := n.FID
 		switch {
@@ -101,8 +102,8 @@ func (w *withdrawal) scan(ctx context.Context) error {
 			}
 		case l.Decode(n.Layout) != nil:
 		case w.isBeingFilled(&l):
-			all.Go(func() error { return w.withdraw(ctx, f) })
-		case hasSnapshots && l.HasCopies() && w.uses(&l):
+			all.Go(func() error { return w.withdrawIfFilled(ctx, f) })
+		case w.mayLackHistory(&l):
 			all.Go(func() error { return w.queueHistory(ctx, f) })
 		}
 		return true
@@ -111,6 +112,10 @@ func (w *withdrawal) scan(ctx context.Context) error {
 		err = errors.Join(err, fmt.Errorf("%w: %w", osp.ErrInodesDamaged, damage))
 	}
 	return errors.Join(all.Wait(), err)
+}
+
+func (w *withdrawal) mayLackHistory(l *layout.Layout) bool {
+	return w.hasSnapshots && l.HasCopies() && w.uses(l)
 }
 
 // queueHistory has the healer compare what snapshots have of an unchanged file, since the OST may have lost its part in them. The OST
@@ -127,8 +132,35 @@ func (w *withdrawal) mayHaveChanged(n *record.Inode) bool {
 	return beingWritten || w.Baseline == 0 || n.Content.Transno > w.Baseline
 }
 
-// isBeingFilled reports whether the healer writes one of the file's objects on the OST. It may have finished before the rollback, and
-// only be waiting to change the layout.
+// withdrawIfFilled handles a file that the scan has found unchanged, with an object on the OST that is being filled. The healer may be about to
+// publish that this object is in sync. So the inode is read again under its lock: an edit that follows sees File.RolledBackSince.
+func (w *withdrawal) withdrawIfFilled(ctx context.Context, f fid.FID) error {
+	file, changed, err := w.readLocked(ctx, f)
+	switch {
+	case errors.Is(err, ErrGone):
+		return nil
+	case err != nil:
+		return err
+	case changed:
+		return w.withdraw(ctx, f)
+	case w.mayLackHistory(&file.Layout):
+		return w.queueHistory(ctx, f)
+	}
+	return nil
+}
+
+// readLocked waits for an edit of the file that is under way, and returns the file and mayHaveChanged.
+func (w *withdrawal) readLocked(ctx context.Context, f fid.FID) (file *File, changed bool, err error) {
+	o := w.files.ops.Own()
+	defer o.End()
+	var n record.Inode
+	if file, err = w.files.lock(ctx, o, f, keepLayouts, &n); err != nil {
+		return nil, false, err
+	}
+	return file, w.mayHaveChanged(&n), nil
+}
+
+// isBeingFilled reports whether the healer writes one of the file's objects on the OST.
 func (w *withdrawal) isBeingFilled(l *layout.Layout) bool {
 	for c := range l.Objects {
 		if c.OST == w.OST && c.State == layout.Syncing {

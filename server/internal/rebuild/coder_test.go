@@ -8,16 +8,25 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 )
 
+func (b *testbed) newCoder() *coder {
+	return &coder{
+		files: b.files, osts: b.osts, copier: b.copier, placer: &placer{objects: b.objects, osts: b.osts},
+		log: b.log, counters: newCodeCounters(stats.NewRegistry(), "test."),
+	}
+}
+
+// twoPlusOne is a template with the code 2+1.
+func twoPlusOne() layout.Layout {
+	template := layout.Plain(2, 1<<20)
+	template.Components[0].SetCode(layout.Code{Data: 2, Parity: 1})
+	return template
+}
+
 func TestCoderEncodesReconstructsAndThaws(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newTestbed(t)
-		k := &coder{
-			files: b.files, osts: b.osts, copier: b.copier, placer: &placer{objects: b.objects, osts: b.osts},
-			log: b.log, counters: newCodeCounters(stats.NewRegistry(), "test."),
-		}
-		template := layout.Plain(2, 1<<20)
-		template.Components[0].SetCode(layout.Code{Data: 2, Parity: 1})
-		f := b.create(template)
+		k := b.newCoder()
+		f := b.create(twoPlusOne())
 		b.must(k.encode(t.Context(), b.work(f, stepEncode, situation{coding: coding{requested: true}})))
 		b.wantIntact(f, 3)
 

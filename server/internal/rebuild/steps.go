@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/layout"
@@ -23,7 +24,8 @@ type work struct {
 	advance, expect func(bytes uint64)
 }
 
-// change makes an own change. edit gets the situation as it is once LAYOUT has been recalled, which can take seconds.
+// change makes an own change. edit gets the situation as it is once LAYOUT has been recalled, which can take seconds. The change
+// fails if edit puts an object in sync whose OST was rolled back during the step.
 func (w work) change(
 	ctx context.Context, edit func(x situation, l *layout.Layout) error, reserved ...*osp.Allocation,
 ) (*heal.File, error) {
@@ -31,8 +33,27 @@ func (w work) change(
 		x := w.x
 		x.view = w.view()
 		x.file = file
-		return edit(x, &file.Layout)
+		undone := w.undoneObjects(file)
+		if err := edit(x, &file.Layout); err != nil {
+			return err
+		}
+		for c := range file.Layout.Objects {
+			if inSync(c) && slices.Contains(undone, c.Stripe) {
+				return errChanged
+			}
+		}
+		return nil
 	}, reserved...)
+}
+
+// undoneObjects lists the objects of file that are being filled on an OST which was rolled back during the step.
+func (w work) undoneObjects(file *heal.File) (undone []layout.Stripe) {
+	for c := range file.Layout.Objects {
+		if c.State == layout.Syncing && file.RolledBackSince(w.x.file, c.OST) {
+			undone = append(undone, c.Stripe)
+		}
+	}
+	return undone
 }
 
 // stepRunner passes each step to the part that executes it.
