@@ -31,6 +31,8 @@ type machineRoom struct {
 	snapshots *roomSnapshots
 	// rolledBack says that an OST was put back, and so has objects of files that were removed.
 	rolledBack bool
+	// faultEnded has when each part's last fault was over.
+	faultEnded map[string]time.Time
 }
 
 // roomPlan is the size of a machineRoom. Mirrored files survive as many failures as coded ones.
@@ -89,7 +91,7 @@ const (
 func newMachineRoom(t *testing.T, plan roomPlan, seed uint64) *machineRoom {
 	needNamespaces(t)
 	disks := t.TempDir()
-	r := &machineRoom{rnd: rand.New(rand.NewPCG(seed, 1000))}
+	r := &machineRoom{rnd: rand.New(rand.NewPCG(seed, 1000)), faultEnded: map[string]time.Time{}}
 	for i := range plan.hosts { // The disks are made first, so that they go last.
 		h, names := &roomHost{}, []string{"mdt", "ost-a", "ost-b"}
 		if i >= plan.replicas {

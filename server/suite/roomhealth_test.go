@@ -9,8 +9,12 @@ import (
 	"time"
 )
 
-// namingLimit is how long health may take to name a faulty part.
-const namingLimit = 30 * time.Second
+const (
+	// namingLimit is how long health may take to name a faulty part.
+	namingLimit = 30 * time.Second
+	// flapMemory is for how long after its last failure health may say that a part keeps failing.
+	flapMemory = 15 * time.Minute
+)
 
 // roomFinding is a finding of lctl health --json.
 type roomFinding struct {
@@ -133,11 +137,18 @@ func (r *machineRoom) checkBlame(w *healthWatch, faulty []string, before []roomF
 	s, found := w.first(func(s sighting) bool {
 		old := pastEvent.MatchString(s.Title) && slices.ContainsFunc(before, func(f roomFinding) bool { return f.Subject == s.Subject })
 		reportsClient := strings.HasPrefix(s.Title, "evicted ")
-		return s.warns() && s.names(sound) && !old && !reportsClient
+		return s.warns() && s.names(sound) && !old && !reportsClient && !r.mayFlap(s)
 	})
 	if found {
 		r.t.Errorf("at %s health blames a sound part: %+v", s.at.Format(time.TimeOnly), s.roomFinding)
 	}
+}
+
+// mayFlap reports whether a sighting says that a part keeps failing, which has had a fault lately. Each replica counts the failures that it has seen,
+// and health shows the leader's count. So a change of the leader can bring up this finding during the fault of another part.
+func (r *machineRoom) mayFlap(s sighting) bool {
+	recent := slices.DeleteFunc(r.parts(), func(part string) bool { return s.at.Sub(r.faultEnded[part]) > flapMemory })
+	return strings.HasPrefix(s.Title, "keeps failing and coming back") && s.names(recent)
 }
 
 // awaitHealthy waits until no host warns of a part's present state, and returns the findings that are left.

@@ -178,6 +178,9 @@ func (r *machineRoom) inflictOne(kind faultKind, before []roomFinding) (pause, n
 	r.load.progress(2)
 	r.awaitRedundant()
 	r.checkBlame(health, f.parts, before)
+	for _, part := range f.parts {
+		r.faultEnded[part] = time.Now()
+	}
 	pause = r.load.takePause()
 	r.t.Logf("paused for %v", pause)
 	if limit := max(pauseLimit, f.pauseLimit); soak() && pause > limit {
