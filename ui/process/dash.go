@@ -99,6 +99,8 @@ type viewer struct {
 type state struct {
 	word string
 	from time.Time
+	// silent says that the MGS did not hear the target at the last look. A target whose server is frozen or cut off keeps its word.
+	silent bool
 }
 
 // viewTime bounds one look at the MGS.
@@ -144,15 +146,16 @@ func (v *viewer) target(t *wirepb.Target) dash.Target {
 	d := dash.Target(health.ReportOf(t, server.Place(t)))
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if have := v.since[d.Name]; have.word != d.State {
-		from := time.Now()
+	have, silent := v.since[d.Name], d.Age > health.StaleAfter
+	d.Since = have.from
+	if returned := have.silent && !silent; returned || have.word != d.State {
+		d.Since = time.Now()
 		if d.State == dash.StateUnreachable {
-			from = from.Add(-d.Age) // nobody may have looked when it went
+			d.Since = d.Since.Add(-d.Age) // nobody may have looked when it went
 		} else if d.State == dash.StateActive && have.word == "" {
-			from = v.started // The first look is no sign that it has just returned.
+			d.Since = v.started // The first look is no sign that it has just returned.
 		}
-		v.since[d.Name] = state{word: d.State, from: from}
 	}
-	d.Since = v.since[d.Name].from
+	v.since[d.Name] = state{word: d.State, from: d.Since, silent: silent}
 	return d
 }
